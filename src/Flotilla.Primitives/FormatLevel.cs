@@ -170,6 +170,9 @@ public static class FormatLevel
     /// </summary>
     public const int WrittenPaths = 10;
 
+    /// <summary>From this level on, the files of the records are compressed, and a checkpoint may consist of several files.</summary>
+    public const int CompressedRecords = 10;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
     public const int Newest = 10;
 

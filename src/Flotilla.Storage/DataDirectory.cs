@@ -108,6 +108,9 @@ public sealed class DataDirectory : IDisposable
     /// <summary>The files that detect whether this node or a peer was restored from an old copy of its directory.</summary>
     public RollbackFiles Rollback => new(_disk, Incarnation);
 
+    // After a rollback, an earlier release would expand compressed files again, and could fill the disk.
+    private bool CompressesRecords => Identity.Level >= FormatLevel.CompressedRecords;
+
     /// <summary>The folder to which this start has moved the data of a rolled-back directory; null if it was not rolled back.</summary>
     public string? MovedAside { get; private init; }
 
@@ -202,7 +205,7 @@ public sealed class DataDirectory : IDisposable
     {
         var folder = _disk.Folder(RecordFolder);
         _disk.SyncDirectory();
-        _records = folder.OpenRecords();
+        _records = folder.OpenRecords(CompressesRecords);
         var stores = new RecordStores(_records, Incarnation);
 
         // These groups were deleted or retired, but the last run may have stopped before it had erased their data.
@@ -467,5 +470,6 @@ public sealed class DataDirectory : IDisposable
     {
         IdentityFile.Write(_disk, identity);
         Identity = identity;
+        _records?.Compresses = CompressesRecords;
     }
 }

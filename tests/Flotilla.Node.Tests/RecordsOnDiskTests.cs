@@ -217,6 +217,34 @@ public sealed class RecordsOnDiskTests
     }
 
     [SimulatedFact(Seeds = "1")]
+    public async Task Records_are_compressed_only_once_the_upgrade_is_finished()
+    {
+        var node = (await FilledAsync(1, level: FormatLevel.CompressedRecords - 1))[0];
+        Assert.False(node.Host.Records!.Compresses);
+        await node.Changes.FinishUpgradeAsync(Timeout).IsDoneAsync();
+        await Claim.WithinAsync(5, () => node.Host.Records.Compresses, "new files are compressed");
+        await node.KillAsync(losesPower: true);
+        await node.StartAsync();
+        Assert.True(node.Host.Records.Compresses);
+    }
+
+    [SimulatedFact(Seeds = "1"), Trait("Hazard", "16")]
+    public async Task Garbage_is_freed_although_the_compressed_files_are_smaller_than_the_live_records()
+    {
+        var node = (await FilledAsync(1))[0];
+        var records = node.Host.Records!;
+        records.Compression = 0.25;
+        await node.Gateway.WriteKeysAsync(90, Long, "long");
+        await node.Changes.SnapshotAsync(ShardChoice.All, Timeout).IsDoneAsync();
+        var half = records.Bytes / 2;
+        Command[] deletes = [.. Enumerable.Range(0, 60).Select(static key => Command.Delete(GatewayText.Bytes($"long{key}")))];
+        _ = await node.Gateway.ExecuteManyAsync(deletes, CallOptions.Default);
+        await node.Changes.SnapshotAsync(ShardChoice.All, Timeout).IsDoneAsync();
+        Assert.InRange(records.Bytes, half, 30L * Long.Length);
+        await Claim.WithinAsync(25, () => records.Bytes < half, "a compaction frees the space");
+    }
+
+    [SimulatedFact(Seeds = "1")]
     public async Task A_node_gets_a_replica_only_if_its_disk_has_the_space_and_no_snapshot_stays()
     {
         var cluster = await FilledAsync(1);

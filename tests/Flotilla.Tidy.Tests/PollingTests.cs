@@ -23,6 +23,7 @@ public sealed partial class PollingTests
         "Extensions.Tests/LockTests.cs",
         "Extensions.Tests/Stress/",
         "Extensions.Tests/TelemetryTests.cs",
+        "Storage.Tests/Records/CompactionTests.cs",
         "Storage.Tests/Records/RocksDiskTests.cs",
 
         // Kestrel, TLS, the kernel's sockets, and real threads.

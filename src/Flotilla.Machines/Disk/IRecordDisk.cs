@@ -7,16 +7,22 @@ namespace Flotilla.Machines.Disk;
 /// </summary>
 public interface IRecordDisk : IDiskView
 {
-    /// <summary>An approximate upper bound of the temporary space that compactions need.</summary>
+    /// <summary>An approximate upper bound of the temporary space that compactions need on a disk with little free space.</summary>
     const long CompactionBytes = 512 << 20;
 
     /// <summary>The total size of the store's files.</summary>
     long Bytes { get; }
 
+    /// <summary>Whether new files are compressed. A change takes effect at the next commit. Does not block.</summary>
+    bool Compresses { get; set; }
+
+    /// <summary>The free space that others need. Compactions run lazily or in parallel only with ample space beyond it.</summary>
+    long ReservedBytes { get; set; }
+
     /// <summary>The size of the input files of running compactions, which also bounds their output. Does not block.</summary>
     long CompactingBytes { get; }
 
-    /// <summary>How many files are waiting for compaction. Each commit adds one, which makes reads slower.</summary>
+    /// <summary>How many files are waiting for compaction. Each commit adds at least one, which makes reads slower.</summary>
     CompactionBacklog Backlog { get; }
 
     /// <summary>Why compactions are currently failing, or null. Failed compactions are retried. Does not block.</summary>
@@ -24,6 +30,9 @@ public interface IRecordDisk : IDiskView
 
     /// <summary>The size of the store's files, including unfinished compaction output, so it changes while compactions progress.</summary>
     long MeasureFiles();
+
+    /// <summary>The size of the files divided by that of their keys and values, and at most 1. May read a part of each file.</summary>
+    double MeasureCompression();
 
     /// <summary>
     /// Makes some writes durable, all or none. The commit may be repeated after an error that <see cref="NoSpace"/> recognizes. After any
@@ -79,6 +88,12 @@ public interface IDiskBatch
 
     /// <summary>Deletes the values that earlier commits wrote in a key range, which excludes its end. Takes constant time.</summary>
     void DeleteRange(ReadOnlySpan<byte> from, ReadOnlySpan<byte> end);
+
+    /// <summary>
+    /// Suggests that the following writes go into another file, which may stay uncompacted for long because it overlaps little.
+    /// The commit stays atomic. A range that is deleted afterwards must begin above all keys so far.
+    /// </summary>
+    void BeginFile();
 }
 
 /// <summary>A file with records is damaged, missing or too old. No crash explains that, and no retry helps.</summary>

@@ -55,6 +55,12 @@ internal static unsafe partial class Rocks
     [LibraryImport(Library, EntryPoint = "rocksdb_property_int", StringMarshalling = StringMarshalling.Utf8)]
     public static partial int Property(RocksHandle db, string name, out long value);
 
+    [LibraryImport(Library, EntryPoint = "rocksdb_property_value", StringMarshalling = StringMarshalling.Utf8)]
+    public static partial nint TextProperty(RocksHandle db, string name);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_set_options", StringMarshalling = StringMarshalling.Utf8)]
+    public static partial void SetOptions(RocksHandle db, int count, string[] names, string[] values, ref nint error);
+
     [LibraryImport(Library, EntryPoint = "rocksdb_compact_range")]
     public static partial void Compact(RocksHandle db, ReadOnlySpan<byte> from, nint fromBytes, ReadOnlySpan<byte> end, nint endBytes);
 

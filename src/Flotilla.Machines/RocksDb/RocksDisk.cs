@@ -1,3 +1,5 @@
+using System.Globalization;
+using System.Runtime.InteropServices;
 using System.Text.RegularExpressions;
 using Flotilla.Machines.Disk;
 
@@ -5,7 +7,8 @@ namespace Flotilla.Machines.RocksDb;
 
 /// <summary>
 /// Stores a node's records in RocksDB. It bypasses RocksDB's own write-ahead log and memtable, because the node has a log and a cache
-/// of its own. Instead, each commit writes one sorted (SST) file, which RocksDB ingests (docs/internals/storage.md).
+/// of its own. Instead, each commit writes sorted (SST) files, usually one, which RocksDB ingests together
+/// (docs/internals/storage.md).
 /// </summary>
 /// <remarks>
 /// <list type="number">
@@ -14,9 +17,9 @@ namespace Flotilla.Machines.RocksDb;
 /// <item>RocksDB takes a truncated <c>MANIFEST</c> (its list of files) for a crash, and opens at an earlier commit. So the caller must
 /// check that the records are recent enough for its log.</item>
 /// <item>Ingestion ignores RocksDB's write stalls. The caller must heed <see cref="Backlog"/>.</item>
-/// <item>If a write of the <c>MANIFEST</c> fails, RocksDB deletes its link to the ingested file, although the <c>MANIFEST</c> on disk may
-/// list that file. So this class keeps the file under its temporary name and refuses further commits. If RocksDB misses the file at the
-/// next start, it is put back.</item>
+/// <item>If a write of the <c>MANIFEST</c> fails, RocksDB deletes its links to the ingested files, although the <c>MANIFEST</c> on disk
+/// may list them. So this class keeps the files under their temporary names and refuses further commits. If RocksDB misses the files at
+/// the next start, they are put back.</item>
 /// <item>A compaction does not preserve values for a snapshot at sequence number 0, so the database must get past that number. An
 /// ingestion raises the number if a snapshot exists. So the first ingestion takes a snapshot for that purpose. Later ingestions take none,
 /// since RocksDB would rewrite each file with a sequence number only to clear that number.</item>
@@ -24,26 +27,7 @@ namespace Flotilla.Machines.RocksDb;
 /// </remarks>
 public sealed partial class RocksDisk : IRecordDisk
 {
-    private const string TemporarySuffix = ".part";
     private const int ManifestReserveBytes = 1 << 20;
-    private const int PlentyOfDescriptors = 100_000;
-
-    // Indexes and filters are partitioned and kept in the block cache, so that memory does not grow with the data. The format is pinned, so
-    // that a later library writes nothing that this one can't read.
-    private const string TableSettings =
-        "format_version=6;filter_policy=bloomfilter:10;cache_index_and_filter_blocks=true;index_type=kTwoLevelIndexSearch;"
-        + "partition_filters=true";
-
-    // Each start reads the whole MANIFEST. RocksDB rewrites it once it is larger than this, and six times as large as the list of
-    // the live files.
-    private const string ManifestLimit = "max_manifest_file_size=1048576;max_manifest_space_amp_pct=500";
-
-    private const string Settings =
-        "compression=kNoCompression;level0_file_num_compaction_trigger=8;max_background_jobs=2;"
-        + "level0_slowdown_writes_trigger=24;level0_stop_writes_trigger=48;target_file_size_base=16777216;max_compaction_bytes=268435456;"
-        + "max_file_opening_threads=1;skip_stats_update_on_db_open=true;stats_dump_period_sec=0;stats_persist_period_sec=0;"
-        + "info_log_level=WARN_LEVEL;max_log_file_size=1048576;keep_log_file_num=2;allow_fallocate=false;write_buffer_size=1048576;"
-        + ManifestLimit;
 
     private readonly string _folder;
     private readonly FileDisk _files;
@@ -52,26 +36,31 @@ public sealed partial class RocksDisk : IRecordDisk
     private readonly RocksView _currentView;
     private readonly CompactionGuard _compactionGuard;
     private readonly BackgroundErrors _backgroundErrors;
+    private RocksSettings _settings;
     private IOException? _failure; // once set, no commit may follow
     private bool _hasHardLinks = true;
 
     /// <summary>Opens the database in a folder, or creates it.</summary>
     /// <param name="folder">The folder.</param>
     /// <param name="cacheBytes">The memory for blocks, indexes and filters. It is outside the heap.</param>
+    /// <param name="compresses">The first value of <see cref="Compresses"/>, because compactions may begin at once.</param>
     /// <exception cref="DamagedRecordsException">A file is damaged or missing.</exception>
-    public RocksDisk(string folder, long cacheBytes)
+    public RocksDisk(string folder, long cacheBytes, bool compresses)
     {
         _folder = folder;
         _files = new FileDisk(folder);
         ManifestCheck.Run(folder, _files);
+        Compresses = compresses;
+        _settings = new RocksSettings(cacheBytes, compresses, IsLazy: true).ForSpace(_files.FreeBytes, MeasureFiles());
         nint error = 0;
-        Rocks.ParseOptions(_options, SettingsFor(cacheBytes), _options, ref error);
+        Rocks.ParseOptions(_options, _settings.Text, _options, ref error);
         RocksErrors.Check(error, folder);
-        _compactionGuard = new CompactionGuard(_files);
+        _compactionGuard = new CompactionGuard(() => _files.FreeBytes, () => ReservedBytes);
         _backgroundErrors = new BackgroundErrors(folder, _compactionGuard);
         _backgroundErrors.Listen(_options);
-        var leftovers = _files.List().Where(static name => name.EndsWith(TemporarySuffix, StringComparison.Ordinal)).ToList();
-        _db = Open(leftovers);
+        var leftovers = _files.List().Where(static name => name.EndsWith(CommitFiles.Suffix, StringComparison.Ordinal)).ToList();
+        leftovers.Sort(StringComparer.Ordinal);
+        _db = OpenOrRepair(leftovers);
         _currentView = new RocksView(folder, _db, snapshot: null);
         try
         {
@@ -87,6 +76,12 @@ public sealed partial class RocksDisk : IRecordDisk
 
     /// <inheritdoc/>
     public long Bytes => Property("rocksdb.total-sst-files-size");
+
+    /// <inheritdoc/>
+    public bool Compresses { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
+
+    /// <inheritdoc/>
+    public long ReservedBytes { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
     /// <inheritdoc/>
     public long CompactingBytes => _compactionGuard.InputBytes;
@@ -118,6 +113,22 @@ public sealed partial class RocksDisk : IRecordDisk
         new DirectoryInfo(_folder).EnumerateFiles("*.sst").Where(static file => file.Exists).Sum(static file => file.Length);
 
     /// <inheritdoc/>
+    public double MeasureCompression()
+    {
+        // RocksDB adds up the properties of all files. It reads them from the disk only for files that it does not keep open.
+        var text = Rocks.TextProperty(_db, "rocksdb.aggregated-table-properties");
+        var properties = Marshal.PtrToStringUTF8(text);
+        Rocks.Free(text);
+        if (properties is null)
+        {
+            throw new IOException($"The properties of the files in {_folder} can't be read.");
+        }
+
+        var uncompressedBytes = UncompressedSize().Matches(properties).Sum(NumberIn);
+        return uncompressedBytes == 0 ? 1 : Math.Min(1, (double)Property("rocksdb.live-sst-files-size") / uncompressedBytes);
+    }
+
+    /// <inheritdoc/>
     public byte[]? Find(ReadOnlySpan<byte> key) => _currentView.Find(key);
 
     /// <inheritdoc/>
@@ -143,15 +154,16 @@ public sealed partial class RocksDisk : IRecordDisk
             throw new IOException($"An earlier commit has failed. {_failure.Message}", _failure);
         }
 
-        var name = $"{Guid.NewGuid():N}{TemporarySuffix}";
+        var settings = _settings.ForSpace(_files.FreeBytes - ReservedBytes, Bytes) with { Compresses = Compresses };
+        Apply(settings);
+        var files = new CommitFiles(_folder, settings);
         try
         {
-            using var file = new SortedFile(_folder, name, _options);
-            write(file);
-            if (!file.IsEmpty)
+            write(files);
+            files.Finish();
+            if (files.Names.Count > 0)
             {
-                file.Finish();
-                Ingest(file.Path);
+                Ingest([.. files.Names.Select(_files.PathOf)]);
             }
         }
         catch (IOException e) when (IsFinal(e))
@@ -162,10 +174,12 @@ public sealed partial class RocksDisk : IRecordDisk
         }
         finally
         {
-            // After a final failure the file stays, because the MANIFEST may list it (invariant 5).
+            files.Dispose();
+
+            // After a final failure the files stay, because the MANIFEST may list them (invariant 5).
             if (_failure is null)
             {
-                _files.Delete(name);
+                files.Names.ToList().ForEach(_files.Delete);
             }
         }
     }
@@ -185,62 +199,96 @@ public sealed partial class RocksDisk : IRecordDisk
     /// <summary>Closes the database, once no read and no view uses it.</summary>
     public void Dispose()
     {
-        _compactionGuard.BeginBypass(); // Closing waits for running compactions.
+        _compactionGuard.Close(); // Closing waits for running compactions.
         _currentView.Dispose();
         _db.Dispose();
         _options.Dispose();
     }
 
-    [GeneratedRegex(@"\d+\.sst", RegexOptions.NonBacktracking)]
+    private static long NumberIn(Match match) => long.Parse(match.Groups["number"].ValueSpan, CultureInfo.InvariantCulture);
+
+    [GeneratedRegex(@"(?<number>\d+)\.sst", RegexOptions.NonBacktracking)]
     private static partial Regex SortedFileName();
 
-    private static string SettingsFor(long cacheBytes)
-    {
-        // Unless the process has plenty of file descriptors, RocksDB gets only 1/16 of them. The others are for connections.
-        const int unlimited = -1;
-        var descriptors = Machine.Current.MaxOpenFiles;
-        var maxOpenFiles = descriptors < PlentyOfDescriptors ? descriptors / 16 : unlimited;
+    [GeneratedRegex(@"raw (?:key|value) size=(?<number>\d+)", RegexOptions.NonBacktracking)]
+    private static partial Regex UncompressedSize();
 
-        // New files overlap all of level 1, so each compaction of new files rewrites that whole level. A node with little memory writes
-        // small files, so it gets a small level 1, which keeps the cost of these rewrites in proportion.
-        var firstLevelBytes = Math.Clamp(4 * cacheBytes, 32 << 20, 256 << 20);
-        return $"create_if_missing=true;max_open_files={maxOpenFiles};max_bytes_for_level_base={firstLevelBytes};{Settings};"
-            + $"block_based_table_factory={{{TableSettings};block_cache={cacheBytes}}}";
-    }
-
-    // The name of the SST file that an error mentions, if that file does not exist; otherwise null.
-    private string? MissingFileIn(DamagedRecordsException failure)
+    // The number of the SST file that an error mentions, if that file does not exist; otherwise null.
+    private long? MissingFileIn(DamagedRecordsException failure)
     {
         var mention = SortedFileName().Match(failure.Message);
-        return mention.Success && !File.Exists(_files.PathOf(mention.Value)) ? mention.Value : null;
+        return mention.Success && !File.Exists(_files.PathOf(mention.Value)) ? NumberIn(mention) : null;
     }
 
-    // Opens the database. The leftovers are the temporary files of commits that have failed or were interrupted.
-    private RocksHandle Open(List<string> leftovers)
+    private RocksHandle Open()
+    {
+        nint error = 0;
+        var db = new RocksHandle(() => Rocks.Open(_options, _folder, ref error), Rocks.Close, _options);
+        RocksErrors.Check(error, _folder);
+        return db;
+    }
+
+    // Opens the database. The leftovers are the temporary files of a commit that has failed or was interrupted, in order.
+    private RocksHandle OpenOrRepair(List<string> leftovers)
     {
         try
         {
-            nint error = 0;
-            var db = new RocksHandle(() => Rocks.Open(_options, _folder, ref error), Rocks.Close, _options);
-            RocksErrors.Check(error, _folder);
-            return db;
+            return Open();
         }
-        catch (DamagedRecordsException e) when (leftovers.Count == 1 && MissingFileIn(e) is { } missingFile)
+        catch (DamagedRecordsException e) when (MissingFileIn(e) is { } missing)
         {
-            // RocksDB misses an SST file, and a failed commit has left exactly one file (invariant 5), so try the leftover in its place.
-            // This is safe: RocksDB rejects a wrong file, by the size and the unique id in the MANIFEST. The rename is then undone.
-            _files.Rename(leftovers[0], missingFile);
-            _files.SyncDirectory();
-            try
+            // The missing file may be any of the leftovers (invariant 5). RocksDB has given them consecutive numbers.
+            for (var firstNumber = missing; firstNumber > missing - leftovers.Count; firstNumber--)
             {
-                return Open([]);
-            }
-            catch (DamagedRecordsException)
-            {
-                _files.Rename(missingFile, leftovers[0]);
+                if (TryOpenWith(leftovers, firstNumber) is { } db)
+                {
+                    return db;
+                }
             }
 
             throw;
+        }
+    }
+
+    // Tries the leftovers in the place of the SST files from a number on. This is safe: RocksDB rejects a wrong file, by the size and the
+    // unique id in the MANIFEST. The renames are then undone.
+    private RocksHandle? TryOpenWith(List<string> leftovers, long firstNumber)
+    {
+        var renames = leftovers
+            .Select((leftover, i) => (From: leftover, To: $"{firstNumber + i:D6}.sst"))
+            .Where(rename => !File.Exists(_files.PathOf(rename.To)))
+            .ToList();
+        renames.ForEach(rename => _files.Rename(rename.From, rename.To));
+        _files.SyncDirectory();
+        try
+        {
+            return Open();
+        }
+        catch (DamagedRecordsException)
+        {
+            renames.ForEach(rename => _files.Rename(rename.To, rename.From));
+            return null;
+        }
+    }
+
+    // Changes the options of the open database. Only commits make it grow, so it is enough that each commit does this first.
+    private void Apply(RocksSettings settings)
+    {
+        if (settings == _settings)
+        {
+            return;
+        }
+
+        nint error = 0;
+        var options = settings.Changeable;
+        string[] names = [.. options.Select(static option => option.Name)];
+        string[] values = [.. options.Select(static option => option.Value)];
+        Rocks.SetOptions(_db, options.Length, names, values, ref error);
+
+        // RocksDB applies the options, and then copies them to a file that is never read. If that fails, the next commit tries again.
+        if (RocksErrors.Take(error, _folder) is null)
+        {
+            _settings = settings;
         }
     }
 
@@ -248,7 +296,7 @@ public sealed partial class RocksDisk : IRecordDisk
     private bool IsFinal(IOException failure) =>
         !NoSpace.IsCauseOf(failure) || RocksErrors.IsOfManifest(failure) || _backgroundErrors.IsStopped;
 
-    private void Ingest(string path)
+    private void Ingest(string[] paths)
     {
         // The ingestion may rewrite the MANIFEST, which takes less than 1 KiB for each file of 16 MiB unless keys are very long.
         const int recordBytesPerManifestByte = 16 << 10;
@@ -263,7 +311,7 @@ public sealed partial class RocksDisk : IRecordDisk
         using var view = Rocks.LastSequence(_db) == 0 ? TakeView() : null;
         using var options = new RocksHandle(Rocks.CreateIngestOptions, Rocks.FreeIngestOptions);
         Rocks.SetMovesFiles(options, _hasHardLinks ? (byte)1 : (byte)0);
-        Rocks.Ingest(_db, [path], 1, options, ref error);
+        Rocks.Ingest(_db, paths, paths.Length, options, ref error);
         switch (RocksErrors.Take(error, _folder))
         {
             case null:
@@ -271,7 +319,7 @@ public sealed partial class RocksDisk : IRecordDisk
                 break;
             case var failure when _hasHardLinks && RocksErrors.IsLackOfHardLinks(failure):
                 _hasHardLinks = false; // From now on RocksDB copies each file.
-                Ingest(path);
+                Ingest(paths);
                 break;
             case var failure:
                 throw failure;

@@ -92,6 +92,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         {
             SpareTried = _disk.SpareTried,
         };
+        state.Records.Disk.ReservedBytes = options.DiskReserveBytes;
         Records = new LocalRecords(state.Records, _disk, state.Obstacles, fail);
         _snapshots = new SnapshotWorker(state.Snapshots, state.Checkpoints, _wal.EndCheckpoint, fail, log)
         {

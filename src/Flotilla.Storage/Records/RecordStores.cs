@@ -48,6 +48,7 @@ public sealed class RecordStores
 
     // For each store, the sections on disk: the pieces of its head that are rewritten only when they change.
     private readonly Dictionary<uint, StoredSections> _sections = [];
+    private readonly RisingKeys _risingKeys;
     private readonly Func<uint, bool> _isDropped; // IsDropped as a delegate, allocated only once.
     private uint _lastStore;
 
@@ -59,6 +60,7 @@ public sealed class RecordStores
         Disk = disk;
         _owner = owner;
         _isDropped = IsDropped;
+        _risingKeys = new RisingKeys(disk);
 
         // Load the catalog. The callback returns true to read on.
         disk.Read(RecordFormat.Key(RecordFormat.Catalog), RecordFormat.Key(RecordFormat.Catalog + 1), (key, value) =>
@@ -92,7 +94,7 @@ public sealed class RecordStores
     /// <summary>Gives the caches of the stores their memory.</summary>
     public SlabPool Slabs { get; init; } = Machine.Current.Slabs;
 
-    /// <summary>About the size of the disk's files if they had nothing that is deleted or replaced.</summary>
+    /// <summary>About the size of the disk's files if they were uncompressed, and had nothing that is deleted or replaced.</summary>
     public long LiveBytes =>
         _stores.Values.Sum(static store => store.HeadBytes + store.Sizes.Sum(static size => size.Bytes + (size.Count * BytesBesideKey)));
 
@@ -224,11 +226,19 @@ public sealed class RecordStores
                 .Select(next => new StoredState(next.Group, _owner, next.Store, next.Index, next.Term, next.Sizes))
                 .ToDictionary(static state => state.Group);
             var dropped = _storesToDrop.Concat(checkpoints.Select(StoreReplacedBy).OfType<uint>()).ToList();
+
+            // Release 1.9.0 can repair a failed commit only if it has one file. Compression begins once that release can't return.
+            _risingKeys.Find(Disk.Compresses ? checkpoints : []);
             var headBytes = new Dictionary<uint, long>();
             var sections = new Dictionary<uint, StoredSections>();
             Disk.Commit(batch =>
             {
                 WriteCatalog(batch, states, dropped);
+                if (states.Count == 0 && _groupsToRemove.Count == 0)
+                {
+                    batch.BeginFile(); // The catalog is unchanged, so this is the only file: a part of an import.
+                }
+
                 foreach (var next in checkpoints.OrderBy(static next => next.Store))
                 {
                     headBytes[next.Store] = WriteHead(batch, next);
@@ -256,6 +266,7 @@ public sealed class RecordStores
             {
                 _stores.TryRemove(store, out _);
                 _sections.Remove(store);
+                _risingKeys.Forget(store);
             }
 
             _storesToDrop.Clear();
@@ -284,12 +295,21 @@ public sealed class RecordStores
         return nextKey;
     }
 
+    // Writes the changes of one key space. A run gets a file of its own, and so do the changes before it. In one file with
+    // the head, those would span all of the store's records.
     [MethodImpl(MethodImplOptions.AggressiveOptimization)] // Called too rarely for the JIT to treat it as hot.
-    private static void Write(IDiskBatch batch, byte[] prefix, RecordCheckpoint records)
+    private static void Write(IDiskBatch batch, byte[] prefix, RecordCheckpoint records, int? runStart)
     {
         var bytes = new ArrayBufferWriter<byte>();
+        var index = 0;
         foreach (var change in records.Changes)
         {
+            if (runStart is not null && (index == 0 || index == runStart))
+            {
+                batch.BeginFile();
+            }
+
+            index++;
             bytes.ResetWrittenCount();
             bytes.Write(prefix);
             bytes.Write(change.Key);
@@ -303,6 +323,11 @@ public sealed class RecordStores
                 RecordFormat.Write(bytes, change.Record);
                 batch.Put(bytes.WrittenSpan[..keyBytes], bytes.WrittenSpan[keyBytes..]);
             }
+        }
+
+        if (runStart is not null)
+        {
+            batch.BeginFile();
         }
     }
 
@@ -367,7 +392,7 @@ public sealed class RecordStores
             var spaceHasRecords = records.Count > 0; // This counts all records of the key space, not only the changed ones.
             if (spaceHasRecords)
             {
-                Write(batch, prefix, records);
+                Write(batch, prefix, records, cache.Space == KeySpace.Records ? _risingKeys.RunStartOf(next.Store) : null);
             }
             else if (_stores[next.Store].Sizes.Any(size => size.Space == cache.Space && size.Count > 0))
             {

@@ -68,6 +68,27 @@ public abstract class RecordDiskContract
     }
 
     [Fact]
+    public void A_commit_of_several_files_has_the_effect_of_one()
+    {
+        using var disk = Open();
+        Put(disk, "a=1", "c=2", "e=3", "g=4");
+        using var view = disk.TakeView();
+        disk.Commit(static batch =>
+        {
+            batch.BeginFile();
+            batch.Delete("a"u8);
+            batch.BeginFile();
+            batch.Put("b"u8, "5"u8);
+            batch.BeginFile();
+            batch.DeleteRange("c"u8, "g"u8);
+            batch.BeginFile();
+            batch.Put("d"u8, "6"u8);
+            batch.BeginFile();
+        });
+        Assert.Equal(("a=1 c=2 e=3 g=4", "b=5 d=6 g=4"), (Text(view), Text(disk)));
+    }
+
+    [Fact]
     public void A_commit_whose_keys_do_not_rise_has_no_effect()
     {
         using var disk = Open();

@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using System.Globalization;
+using System.Security.Cryptography;
 using Flotilla.Machines.Disk;
 using Flotilla.Machines.RocksDb;
 using Flotilla.Storage.Records;
@@ -20,7 +21,7 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
 
     public void Dispose() => _root.Delete(recursive: true);
 
-    protected override IRecordDisk Open() => new RocksDisk(Folder, 1 << 20);
+    protected override IRecordDisk Open() => new RocksDisk(Folder, 1 << 20, compresses: true);
 
     [Theory, Slow]
     [InlineData("fsync,fdatasync")]
@@ -61,6 +62,61 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
         }
 
         Assert.True(repaired, "no sync of the MANIFEST has failed");
+    }
+
+    [Theory, Slow]
+    [InlineData("fsync,fdatasync:signal=KILL")]
+    [InlineData("link,linkat:signal=KILL")]
+    [InlineData("unlink,unlinkat:signal=KILL")]
+    [InlineData("fsync,fdatasync:error=EIO")]
+    [Trait("Hazard", "14")]
+    public void A_commit_of_several_files_is_whole_or_absent_after_a_fault_at_each_step(string fault)
+    {
+        using (var disk = Open())
+        {
+            SplitCommits.WriteNext(disk);
+        }
+
+        // The fault comes later and later. A start survives some faults, so only several successes in a row show that all steps are done.
+        for (var (nth, successes) = (1, 0); successes < 4; nth++)
+        {
+            var before = LastCommit();
+            var lines = Checkpointer($"{fault}:when={nth}", count: 1, keys: "split").Lines;
+            var isAcknowledged = lines is [var line] && line == $"{before + 1}";
+            var after = LastCommit();
+            output.WriteLine($"call {nth}: {after - before} commit; {string.Concat(lines)}");
+            Assert.InRange(after, isAcknowledged ? before + 1 : before, before + 1);
+            Assert.Empty(Directory.GetFiles(Folder, "*.part"));
+            successes = isAcknowledged ? successes + 1 : 0;
+        }
+
+        ulong LastCommit()
+        {
+            using var disk = Open();
+            return SplitCommits.Last(disk);
+        }
+    }
+
+    [Theory]
+    [InlineData(0, 1, 2), InlineData(1, 2), InlineData(2), InlineData(0, 2)]
+    public void The_files_of_a_commit_that_failed_at_the_manifest_are_put_back(params int[] deleted)
+    {
+        using (var disk = Open())
+        {
+            SplitCommits.WriteNext(disk);
+        }
+
+        var files = Directory.GetFiles(Folder, "*.sst").Order(StringComparer.Ordinal).ToList();
+        Assert.Equal(3, files.Count);
+        for (var i = 0; i < files.Count; i++)
+        {
+            File.Copy(files[i], Path.Combine(Folder, $"left-{i}.part"));
+        }
+
+        Array.ForEach(deleted, i => File.Delete(files[i]));
+        using var repaired = Open();
+        Assert.Equal(1UL, SplitCommits.Last(repaired));
+        Assert.Empty(Directory.GetFiles(Folder, "*.part"));
     }
 
     [Theory, Slow]
@@ -128,7 +184,7 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
     public async Task A_full_disk_refuses_commits_serves_reads_and_takes_commits_again_once_it_has_space()
     {
         using var small = new SmallDisk(Folder, mebibytes: 32);
-        using var disk = new RocksDisk(Path.Combine(small.SeenFromOutside, "records"), 1 << 20);
+        using var disk = new RocksDisk(Path.Combine(small.SeenFromOutside, "records"), 1 << 20, compresses: true);
         var checkpoints = new NumberedCheckpoints(disk, 10_000);
         Assert.True(Commits() && Commits() && Commits());
         small.Fill(leaveMiB: 0);
@@ -158,8 +214,8 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
     public async Task After_a_compaction_has_filled_the_disk_deleted_records_are_freed_with_less_space_than_their_files_take()
     {
         using var small = new SmallDisk(Folder, mebibytes: 32);
-        using var disk = new RocksDisk(Path.Combine(small.SeenFromOutside, "records"), 1 << 20);
-        var value = new byte[100_000];
+        using var disk = new RocksDisk(Path.Combine(small.SeenFromOutside, "records"), 1 << 20, compresses: true);
+        var value = RandomNumberGenerator.GetBytes(100_000);
         for (var file = 0; file < 4; file++)
         {
             var keys = Enumerable.Range(0, 40).Select(key => new[] { (byte)key, (byte)file }).ToList();
@@ -180,9 +236,9 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
     public async Task A_compaction_that_has_filled_the_disk_goes_on_by_itself_once_there_is_space()
     {
         using var small = new SmallDisk(Folder, mebibytes: 48);
-        using var disk = new RocksDisk(Path.Combine(small.SeenFromOutside, "records"), 1 << 20);
+        using var disk = new RocksDisk(Path.Combine(small.SeenFromOutside, "records"), 1 << 20, compresses: true);
         small.Fill(leaveMiB: 24);
-        var value = new byte[100_000];
+        var value = RandomNumberGenerator.GetBytes(100_000);
         for (var file = 0; file < 10; file++)
         {
             var keys = Enumerable.Range(0, 20).Select(key => new[] { (byte)key, (byte)file }).ToList();
@@ -308,7 +364,7 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
 
     private static ulong Prepare(string folder)
     {
-        using var disk = new RocksDisk(folder, 1 << 20);
+        using var disk = new RocksDisk(folder, 1 << 20, compresses: true);
         var checkpoints = new NumberedCheckpoints(disk, Keys);
         while (checkpoints.Last < 4)
         {
@@ -319,11 +375,11 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
     }
 
     // Runs the program with a fault in a system call of its main thread.
-    private (int ExitCode, string[] Lines) Checkpointer(string fault, int count)
+    private (int ExitCode, string[] Lines) Checkpointer(string fault, int count, string? keys = null)
     {
         Needs.Strace();
         var program = Path.Combine(AppContext.BaseDirectory, "Flotilla.Checkpointer.dll");
-        string[] arguments = ["-o", "/dev/null", "-e", $"inject={fault}", "dotnet", program, Folder, $"{Keys}", $"{count}"];
+        string[] arguments = ["-o", "/dev/null", "-e", $"inject={fault}", "dotnet", program, Folder, keys ?? $"{Keys}", $"{count}"];
         var start = new ProcessStartInfo("strace", arguments) { UseShellExecute = false, RedirectStandardOutput = true };
         start.Environment["DOTNET_EnableDiagnostics"] = "0"; // A killed runtime would leave its sockets behind.
         start.Environment["DOTNET_TC_CallCountingDelayMs"] = "FFFFFF"; // The process exits before optimized code would pay off.

@@ -16,6 +16,7 @@ public sealed class SimulatedRecordDisk : IRecordDisk
     private readonly BTree _values = new();
     private readonly IDisk _disk;
     private readonly List<string> _files;
+    private long _fileBytes;
     private long _mergedBytes;
 
     /// <summary>Opens the values in a folder.</summary>
@@ -37,8 +38,17 @@ public sealed class SimulatedRecordDisk : IRecordDisk
     /// <summary>Called before a key is read, and after each value of a range, but not for views and commits. It may throw.</summary>
     public Action? OnRead { get; set; }
 
+    /// <summary>The factor by which <see cref="Bytes"/> pretends that the files have shrunk. They still take their full space.</summary>
+    public double Compression { get; set; } = 1;
+
     /// <inheritdoc/>
-    public long Bytes { get; private set; }
+    public long Bytes => (long)(_fileBytes * Compression);
+
+    /// <inheritdoc/>
+    public bool Compresses { get; set; }
+
+    /// <inheritdoc/>
+    public long ReservedBytes { get; set; }
 
     /// <inheritdoc/>
     public long CompactingBytes { get; set; }
@@ -54,6 +64,9 @@ public sealed class SimulatedRecordDisk : IRecordDisk
 
     /// <inheritdoc/>
     public long MeasureFiles() => CompactionsHang ? Bytes : Bytes + ++_mergedBytes;
+
+    /// <inheritdoc/>
+    public double MeasureCompression() => Compression;
 
     /// <inheritdoc/>
     public byte[]? Find(ReadOnlySpan<byte> key)
@@ -160,10 +173,10 @@ public sealed class SimulatedRecordDisk : IRecordDisk
         if (reader.ReadBoolean())
         {
             _values.Clear();
-            Bytes = 0;
+            _fileBytes = 0;
         }
 
-        for (Bytes += bytes.Length; reader.BaseStream.Position < bytes.Length - 4;)
+        for (_fileBytes += bytes.Length; reader.BaseStream.Position < bytes.Length - 4;)
         {
             var (key, length) = (reader.ReadBytes(reader.ReadInt32()), reader.ReadInt32());
             _values.Remove(key);
@@ -213,6 +226,11 @@ public sealed class SimulatedRecordDisk : IRecordDisk
             Deleted.Add(key.ToArray());
             return true;
         });
+
+        public void BeginFile()
+        {
+            // A commit of several files is as atomic as one file.
+        }
 
         private byte[] Next(ReadOnlySpan<byte> key) =>
             _last = key.SequenceCompareTo(_last) > 0 ? key.ToArray() : throw new ArgumentException("The keys must rise.", nameof(key));

@@ -106,12 +106,12 @@ internal sealed class DiskReport(
         var capacity = replicas.Disk.Capacity;
         var recordBytes = replicas.Disk.RecordBytes;
 
-
         // A new replica also grows the log and the reserve for compactions, each by at most its own size. So as little as a third of the
         // space below the limit may be available for its records.
         var bytesBelowLimit = (capacity / 100 * SparePercent) - recordBytes;
         var spareBytes = Math.Max(bytesBelowLimit / 3, bytesBelowLimit - (2 * IRecordDisk.CompactionBytes));
-        var stayingBytes = Math.Max(0, recordBytes - removed.DoomedBytes - replicas.Records.UnreclaimedBytes);
+        var leavingBytes = replicas.Records.BytesOnDisk(removed.DoomedBytes + replicas.Records.UnreclaimedBytes);
+        var stayingBytes = Math.Max(0, recordBytes - leavingBytes);
         if (stayingBytes < capacity / 100 * CrowdedPercent)
         {
             _hadSpaceAt = NodeClock.Now;

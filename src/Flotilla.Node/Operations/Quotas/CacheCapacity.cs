@@ -79,7 +79,7 @@ internal static class CacheCapacity
     private static void LimitCheckpoints(LocalReplicas node, long maxFileBytes)
     {
         // The checkpoints of all event loops may go into one file, so each loop gets an equal part.
-        var bytesPerCheckpoint = (maxFileBytes - node.Records.Stores.LiveBytes) / CheckpointsThatFit;
+        var bytesPerCheckpoint = (maxFileBytes - node.Records.LiveBytesOnDisk) / CheckpointsThatFit;
         node.Records.MaxCheckpointBytes = Math.Max(MinLimitBytes, bytesPerCheckpoint / node.Host.Loops.Count);
     }
 

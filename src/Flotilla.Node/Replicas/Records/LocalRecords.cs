@@ -38,8 +38,11 @@ internal sealed class LocalRecords : IAsyncDisposable
 
     public RecordWriter Writer { get; }
 
-    /// <summary>The approximate bytes that deleted replicas still occupy in the files.</summary>
+    /// <summary>The approximate uncompressed bytes of deleted replicas that are still in the files.</summary>
     public long UnreclaimedBytes => _upkeep.UnreclaimedBytes;
+
+    /// <summary>About the size of the files if they had nothing that is deleted or replaced.</summary>
+    public long LiveBytesOnDisk => BytesOnDisk(Stores.LiveBytes);
 
     /// <summary>The most bytes of one loop's changes for which the disk has space in each checkpoint.</summary>
     public long MaxCheckpointBytes { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); } = long.MaxValue;
@@ -47,7 +50,11 @@ internal sealed class LocalRecords : IAsyncDisposable
     /// <summary>Starts the background task that reclaims the space of deleted records, and scrubs the files.</summary>
     public void Start() => _upkeep.Start(_obstacles, _fatal);
 
+    /// <inheritdoc cref="RecordUpkeep.BytesOnDisk"/>
+    public long BytesOnDisk(long uncompressedBytes) => _upkeep.BytesOnDisk(uncompressedBytes);
+
     /// <summary>Checks that a snapshot of this size fits. If deleted records occupy the needed space, a compaction follows.</summary>
+    /// <param name="bytes">The uncompressed size, because nobody knows how well records compress before they have arrived.</param>
     /// <exception cref="IOException">The disk has too little free space now, or its free space can't be read.</exception>
     public void RequireSpace(long bytes)
     {
@@ -56,7 +63,7 @@ internal sealed class LocalRecords : IAsyncDisposable
             return;
         }
 
-        var garbageBytes = Stores.Disk.Bytes - Stores.LiveBytes;
+        var garbageBytes = Stores.Disk.Bytes - LiveBytesOnDisk;
         if (Space.HasSpaceFor(bytes - garbageBytes))
         {
             _upkeep.RequestCompaction();
@@ -69,7 +76,7 @@ internal sealed class LocalRecords : IAsyncDisposable
     /// <summary>Requests a compaction if the disk is short of space, and more than a tenth of the files is garbage.</summary>
     public void CompactIfShortOfSpace()
     {
-        if (Space.IsShort && Stores.LiveBytes < Space.RecordBytes / 10 * 9)
+        if (Space.IsShort && LiveBytesOnDisk < Space.RecordBytes / 10 * 9)
         {
             _upkeep.RequestCompaction();
             _upkeep.Wake();

@@ -41,9 +41,15 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
     private long _mostLiveBytes; // since the last compaction
     private long? _commitsWhenDue; // The number of commits when the next compaction became due; null if none is due.
     private volatile bool _isCompactionRequested;
+    private double _compression = 1; // The size of the files divided by their uncompressed size.
+    private long _fileBytesAtLastTick;
+    private long _unmeasuredBytes; // How much the size of the files has risen and fallen since _compression was measured.
 
-    /// <summary>The bytes of the stores that wait for <see cref="Reclaim"/>. Any thread.</summary>
+    /// <summary>The uncompressed bytes of the stores that wait for <see cref="Reclaim"/>. Any thread.</summary>
     public long UnreclaimedBytes => _dropped.Sum(static store => store.Bytes);
+
+    /// <summary>Estimates the disk space of stored records, as if all were compressed equally well. Any thread.</summary>
+    public long BytesOnDisk(long uncompressedBytes) => (long)(uncompressedBytes * Volatile.Read(ref _compression));
 
     /// <summary>Frees the space of a store that was just dropped, once no view keeps it. Any thread.</summary>
     public void Reclaim(uint store, long bytes)
@@ -73,6 +79,7 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
             _dropped.TryDequeue(out _);
         }
 
+        await UpdateCompressionAsync();
         if (IsCompactionDue())
         {
             _commitsWhenDue ??= _commitsAtLastTick;
@@ -102,11 +109,25 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
         await thread.Run(work);
     }
 
+    /// <summary>Measures the compression again once the files have changed by 1/64, because a measurement visits every file.</summary>
+    private async Task UpdateCompressionAsync()
+    {
+        var fileBytes = stores.Disk.Bytes;
+        _unmeasuredBytes += Math.Abs(fileBytes - _fileBytesAtLastTick);
+        _fileBytesAtLastTick = fileBytes;
+        if (stores.Disk.Compresses && _unmeasuredBytes > fileBytes / 64 && disk.IsInPlace())
+        {
+            _unmeasuredBytes = 0; // A failure is not retried at once, so that it can't prevent compactions and scrubs.
+            await RunOnOwnThreadAsync(() => Volatile.Write(ref _compression, stores.Disk.MeasureCompression()));
+        }
+    }
+
     /// <summary>Updates the figures that are tracked from tick to tick, and decides whether a full compaction is worth its cost.</summary>
     private bool IsCompactionDue()
     {
         var commits = writer.Changes;
         var liveBytes = stores.LiveBytes;
+        var fileBytes = stores.Disk.Bytes;
         if (commits != _commitsAtLastTick)
         {
             _idleAt = NodeClock.Now.PlusMs(IdleMs);
@@ -120,10 +141,12 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
         return _isCompactionRequested || HasMuchGarbage() || WasSpaceFreedOnLowDisk();
 
         // A compaction may rewrite all files, so it should free at least a third of them.
-        bool HasMuchGarbage() => commits != _commitsAtLastCompaction && stores.Disk.Bytes > liveBytes + (liveBytes / 2) + toleratedBytes;
+        bool HasMuchGarbage() =>
+            commits != _commitsAtLastCompaction && fileBytes > BytesOnDisk(liveBytes + (liveBytes / 2)) + toleratedBytes;
 
-        // On a low disk, users delete records to free space. So a compaction is due once they have deleted 1/32 of the data.
-        bool WasSpaceFreedOnLowDisk() => disk.IsLow && liveBytes < _mostLiveBytes - (_mostLiveBytes / 32);
+        // On a low disk, users delete records to free space. So a compaction is due once they have deleted 1/32 of the data. The deleted
+        // records count with their full size, because they may be the ones that could not be compressed.
+        bool WasSpaceFreedOnLowDisk() => disk.IsLow && _mostLiveBytes - liveBytes > BytesOnDisk(_mostLiveBytes) / 32;
     }
 
     private void Compact(CancellationToken stop)

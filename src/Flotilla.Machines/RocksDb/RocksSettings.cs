@@ -1,0 +1,107 @@
+using Flotilla.Machines.Disk;
+
+namespace Flotilla.Machines.RocksDb;
+
+/// <summary>The options of a node's RocksDB (docs/internals/storage.md#compaction).</summary>
+/// <param name="CacheBytes">The size of the block cache. It also stands for the size of the node.</param>
+/// <param name="Compresses">Whether new files are compressed.</param>
+/// <param name="IsLazy">Whether compactions are rarer and larger, so that they write less in total but need more disk space.</param>
+internal sealed record RocksSettings(long CacheBytes, bool Compresses, bool IsLazy)
+{
+    private const int PlentyOfDescriptors = 100_000;
+    private const int MaxThreads = 8;
+    private const long CacheBytesPerThread = 8 << 20;
+
+    /// <summary>More than the largest lazy compaction writes: 64 checkpoints of 48 MiB, and a first level of 1 GiB.</summary>
+    private const long LazyCompactionBytes = 4L << 30;
+
+    // Indexes are partitioned, and the restart interval makes them smaller, so that more of them fit into the block cache. The format is
+    // pinned, so that a later library writes nothing that this one can't read.
+    private const string Table =
+        "format_version=6;filter_policy=bloomfilter:10;index_type=kTwoLevelIndexSearch;index_block_restart_interval=16";
+
+    // Indexes and partitioned filters are kept in the block cache, so that memory does not grow with the data. The whole filters of the
+    // files that await their first compaction are pinned there, because every read checks all of them.
+    private const string Caching =
+        "partition_filters=true;cache_index_and_filter_blocks=true;metadata_cache_options={unpartitioned_pinning=kFlushedAndSimilar}";
+
+    // Nothing is ever written to this buffer, so it takes no memory. But RocksDB pins filters only for files of up to 1.5 times its size.
+    private const string WriteBuffer = "write_buffer_size=67108864";
+
+    private const string CompressionLevel = "compression_opts={level=1}";
+
+    // Each start reads the whole MANIFEST. RocksDB rewrites it once it is larger than this, and six times as large as the list of
+    // the live files.
+    private const string ManifestLimit = "max_manifest_file_size=1048576;max_manifest_space_amp_pct=500";
+
+    // A compaction ends its file where the number of the store changes, which is the first 4 bytes of a key. That leaves a gap behind
+    // each store, into which a file with rising keys fits without a compaction.
+    private const string FilePerStore = "sst_partitioner_factory={id=SstPartitionerFixedPrefixFactory;length=4}";
+
+    private const string Fixed =
+        "create_if_missing=true;target_file_size_base=16777216;max_compaction_bytes=268435456;"
+        + "max_file_opening_threads=1;skip_stats_update_on_db_open=true;stats_dump_period_sec=0;stats_persist_period_sec=0;"
+        + "info_log_level=WARN_LEVEL;max_log_file_size=1048576;keep_log_file_num=2;allow_fallocate=false;"
+        + $"max_background_flushes=1;{WriteBuffer};{CompressionLevel};{ManifestLimit};{FilePerStore}";
+
+    /// <summary>The options that can change while the database is open.</summary>
+    public (string Name, string Value)[] Changeable
+    {
+        get
+        {
+            // New files overlap all of level 1, so each compaction of new files rewrites that whole level. A node with little memory
+            // writes small files, so it gets a small level 1, which keeps the cost of these rewrites in proportion.
+            var firstLevelBytes = Math.Clamp(4 * CacheBytes, 32 << 20, 256 << 20);
+            var files = IsLazy ? 24 : 8;
+            return
+            [
+                // All levels have the same compression, so that a compaction never needs more space than its input takes.
+                ("compression", Compression),
+                ("max_bytes_for_level_base", $"{(IsLazy ? 4 * firstLevelBytes : firstLevelBytes)}"),
+                ("max_bytes_for_level_multiplier", IsLazy ? "5" : "10"),
+                ("level0_file_num_compaction_trigger", $"{files}"),
+                ("level0_slowdown_writes_trigger", $"{files + 16}"),
+                ("level0_stop_writes_trigger", $"{files + 40}"),
+            ];
+        }
+    }
+
+    /// <summary>All options, as the text with which the database is opened.</summary>
+    public string Text
+    {
+        get
+        {
+            // Unless the process has plenty of file descriptors, RocksDB gets only 1/16 of them. The others are for connections.
+            const int unlimited = -1;
+            var descriptors = Machine.Current.MaxOpenFiles;
+            var maxOpenFiles = descriptors < PlentyOfDescriptors ? descriptors / 16 : unlimited;
+
+            // Only one compaction at a time can take the new files, so its keys are divided among threads too (subcompactions).
+            var threads = CompactionThreads(Machine.Current.ProcessorCount);
+            var changeable = string.Join(';', Changeable.Select(static option => $"{option.Name}={option.Value}"));
+            return $"{Fixed};{changeable};max_open_files={maxOpenFiles};max_background_compactions={threads};"
+                + $"max_subcompactions={threads};block_based_table_factory={{{Table};{Caching};block_cache={CacheBytes}}}";
+        }
+    }
+
+    private string Compression => Compresses ? "kZSTD" : "kNoCompression";
+
+    /// <summary>The options for writing a file of a commit.</summary>
+    /// <param name="isShortLived">Whether the file will soon be compacted. Its filter then stays whole, which is faster to check.</param>
+    public string TextForFile(bool isShortLived) =>
+        $"compression={Compression};{CompressionLevel};"
+        + $"block_based_table_factory={{{Table};no_block_cache=true;partition_filters={(isShortLived ? "false" : "true")}}}";
+
+    /// <summary>One thread for two cores. Each has buffers outside the heap, so a node with little memory gets fewer.</summary>
+    public int CompactionThreads(int cores) => (int)Math.Clamp(Math.Min(cores / 2, CacheBytes / CacheBytesPerThread), 1, MaxThreads);
+
+    /// <summary>These settings, with lazy compactions if the disk has ample space for them and for the garbage that they leave.</summary>
+    /// <param name="spareBytes">The free space beyond <see cref="IRecordDisk.ReservedBytes"/>.</param>
+    /// <param name="fileBytes">The size of the database.</param>
+    public RocksSettings ForSpace(long spareBytes, long fileBytes)
+    {
+        // Becoming lazy takes twice the space of staying lazy, so that the settings do not flap.
+        var neededBytes = LazyCompactionBytes + (fileBytes / 4);
+        return this with { IsLazy = spareBytes >= (IsLazy ? neededBytes : 2 * neededBytes) };
+    }
+}

@@ -1,0 +1,151 @@
+using System.Security.Cryptography;
+using System.Text;
+using Flotilla.Data.Cache;
+using Flotilla.Machines.RocksDb;
+using Flotilla.Raft;
+using Flotilla.Storage.Records;
+using Flotilla.Testing.Waiting;
+
+namespace Flotilla.Storage.Tests.Records;
+
+/// <summary>What the real RocksDB writes: compression, rising keys, and lazy and parallel compactions.</summary>
+public sealed class CompactionTests : IDisposable
+{
+    private const long MiB = 1 << 20;
+    private const long GiB = 1 << 30;
+
+    private readonly DirectoryInfo _folder = Directory.CreateTempSubdirectory("flotilla-records-");
+
+    public void Dispose() => _folder.Delete(recursive: true);
+
+    [Fact]
+    public void Commits_and_compactions_compress_once_that_is_switched_on()
+    {
+        var value = Encoding.ASCII.GetBytes(RandomNumberGenerator.GetString("ab", 100_000));
+        using (var disk = Open(compresses: false))
+        {
+            Write(disk, value, 0, 2);
+            Write(disk, value, 1, 3);
+            disk.Compact([], [], CancellationToken.None);
+            Assert.InRange(disk.Bytes, 400_000, 410_000);
+            Assert.Equal(1, disk.MeasureCompression());
+
+            disk.Compresses = true;
+            Write(disk, value, 0, 3);
+            Assert.InRange(disk.Bytes, 420_000, 470_000);
+            disk.Compact([], [], CancellationToken.None);
+            Assert.InRange(disk.Bytes, 50_000, 120_000);
+            Assert.Equal(disk.Bytes / 400_000.0, disk.MeasureCompression(), tolerance: 0.01);
+        }
+
+        using var reopened = Open(compresses: true);
+        Assert.Equal(value, reopened.Find([1]));
+        Assert.InRange(reopened.MeasureCompression(), 0.12, 0.3);
+    }
+
+    [Theory]
+    [InlineData("rising", true, 3), InlineData("rising", false, 0)]
+    [InlineData("scattered", true, 0), InlineData("rising below another key", true, 0)]
+    public void Only_keys_above_all_others_get_files_that_stay_out_of_compactions(string keys, bool isUpgradeFinished, int keptFiles)
+    {
+        using var disk = Open(compresses: isUpgradeFinished);
+        var stores = new RecordStores(disk);
+        CachedStore[] shards = [stores.Create(), stores.Create(), stores.Create()];
+        var value = RandomNumberGenerator.GetBytes(50_000);
+        if (keys == "rising below another key")
+        {
+            Array.ForEach(shards, static shard => shard.Records.Put("z"u8, [], default, 0));
+        }
+
+        Checkpoint(1);
+        Checkpoint(2);
+        disk.Compact([], [], CancellationToken.None);
+        var before = LargeFiles();
+        Checkpoint(3);
+        var added = LargeFiles().Except(before, StringComparer.Ordinal).ToList();
+        disk.Compact([], [0, 0, 0, 1], CancellationToken.None); // The catalog, with all that shares or overlaps its files.
+
+        Assert.Equal(keptFiles, LargeFiles().Intersect(added, StringComparer.Ordinal).Count());
+        Assert.All(shards, shard => Assert.True(stores.RecordsOf(shard.Records).TryGet(KeyOf(3, 24), out _)));
+
+        byte[] KeyOf(int round, int i) => keys == "scattered" ? [(byte)i, (byte)round] : [(byte)round, (byte)i];
+
+        List<string> LargeFiles() => [.. _folder.GetFiles("*.sst").Where(static one => one.Length > MiB).Select(static one => one.Name)];
+
+        void Checkpoint(int round)
+        {
+            foreach (var shard in shards)
+            {
+                shard.Records.Put(KeyOf(round - 1, 23), "late"u8, default, 0);
+                for (var i = 0; i < 25; i++)
+                {
+                    shard.Records.Put(KeyOf(round, i), value, default, 0);
+                }
+            }
+
+            var checkpoints = Array.ConvertAll(shards, shard => new ReplicaCheckpoint(
+                new GroupId(shard.Number), new LogIndex((ulong)round), new Term(1), shard.TakeCheckpoint(), [new byte[1]]));
+            stores.Commit(checkpoints);
+            Array.ForEach(checkpoints, static checkpoint => checkpoint.Changes.Committed());
+        }
+    }
+
+    [Fact]
+    [Trait("Hazard", "16")]
+    public async Task Compactions_stop_being_lazy_when_the_free_space_shrinks()
+    {
+        using var disk = Open(compresses: true);
+        disk.ReservedBytes = -100 * GiB; // As if the disk had that much more space.
+        for (var commit = 0; commit < 16; commit++)
+        {
+            Write(disk, [1], 0, 1);
+        }
+
+        Assert.Equal(16, _folder.GetFiles("*.sst").Length);
+        disk.ReservedBytes = long.MaxValue / 2;
+
+        // An empty commit applies the options too. An ingestion could keep the old files in use, and so on disk until a later compaction.
+        disk.Commit(static _ => { });
+        await Eventually.IsTrueAsync(() => _folder.GetFiles("*.sst").Length < 8, "the files are compacted");
+    }
+
+    [Theory]
+    [InlineData(false, 57, false), InlineData(false, 58, true), InlineData(true, 29, true), InlineData(true, 28, false)]
+    public void Lazy_compactions_need_space_in_proportion_to_the_records(bool wasLazy, int spareGiB, bool isLazy) =>
+        Assert.Equal(isLazy, new RocksSettings(MiB, Compresses: true, wasLazy).ForSpace(spareGiB * GiB, fileBytes: 100 * GiB).IsLazy);
+
+    [Theory]
+    [InlineData(1, 200, 1), InlineData(2, 200, 1), InlineData(8, 200, 4), InlineData(64, 200, 8), InlineData(64, 22, 2)]
+    public void Compaction_threads_follow_the_cores_and_the_memory(int cores, int cacheMiB, int threads) =>
+        Assert.Equal(threads, new RocksSettings(cacheMiB * MiB, Compresses: true, IsLazy: true).CompactionThreads(cores));
+
+    [Theory]
+    [InlineData(2000, true), InlineData(1999, false)]
+    [Trait("Hazard", "16")]
+    public void A_second_compaction_runs_beside_the_first_only_if_both_fit_beyond_the_reserve(int spareBytes, bool areParallel)
+    {
+        string[] inputs = [Path.Combine(_folder.FullName, "input.sst")];
+        File.WriteAllBytes(inputs[0], new byte[1000]);
+        using var hasChecked = new ManualResetEventSlim();
+        var guard = new CompactionGuard(FreeBytes, reservedBytes: static () => 256 * MiB);
+        guard.WaitToBegin(inputs);
+        var second = new Thread(() => guard.WaitToBegin(inputs));
+        second.Start();
+        hasChecked.Wait(TestContext.Current.CancellationToken);
+
+        Assert.Equal(areParallel, second.Join(areParallel ? 30_000 : 100));
+        guard.NoteEnded(inputs);
+        Assert.True(second.Join(30_000));
+
+        long FreeBytes()
+        {
+            hasChecked.Set();
+            return (256 * MiB) + GiB + spareBytes;
+        }
+    }
+
+    private static void Write(RocksDisk disk, byte[] value, params byte[] keys) =>
+        disk.Commit(batch => Array.ForEach(keys, key => batch.Put([key], value)));
+
+    private RocksDisk Open(bool compresses) => new(_folder.FullName, MiB, compresses);
+}

@@ -38,10 +38,11 @@ public sealed class WatchBurstTests
     }
 
     [SimulatedFact(Seeds = "1..3"), Slow]
-    public async Task A_watch_at_a_router_survives_a_burst_long_after_it_was_opened_and_one_while_it_waits_for_a_frozen_leader()
+    public async Task A_watch_at_a_router_survives_a_burst_long_after_it_was_opened_and_one_before_it_knows_the_new_leader()
     {
         var cluster = await StartWithSmallHistoryAsync(nodes: 3);
-        await using var watcher = await WatchAtRouterAsync(cluster);
+        var (process, router) = await cluster.StartRouterAsync();
+        await using var watcher = await WatchLog.StartAsync(WholeNode.In(process, router.Watches), "watched/");
         var leader = cluster.LeaderOf(new ShardId(1));
         var survivor = cluster[(leader + 1) % 3].Gateway;
         string[] first = [new('a', 20_000), "first"];
@@ -50,10 +51,10 @@ public sealed class WatchBurstTests
         await HasValuesAsync(watcher, [.. first]);
 
         string[] second = [new('b', 20_000), "second"];
-        cluster[leader].Process.IsFrozen = true;
+        process.IsFrozen = true;
+        await cluster[leader].KillAsync();
         await WriteAmongBurstsAsync(survivor, otherBytes: 60_000, second);
-        await Claim.PassAsync(2); // The router's request to the old leader must time out.
-        cluster[leader].Process.IsFrozen = false;
+        process.IsFrozen = false;
         await HasValuesAsync(watcher, [.. first, .. second]);
     }
 

@@ -43,6 +43,8 @@ public sealed class BTree : IRecordStore, IKeyIndex
     /// <inheritdoc/>
     public long Bytes { get; private set; }
 
+    internal PageId Root => _path.Root;
+
     internal TreeReader Reader => new(_pages, _path.Root);
 
     /// <inheritdoc/>

@@ -53,6 +53,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
         _eviction = new Eviction(this, _tree, _known, _pinned);
         _rewritten = new RewrittenRecords(_tree, _recordPages);
         Leaves = new LeafIndex(this, _tree, _recordPages, _rewritten, slabs);
+        Paths = new PathLoader(_tree, _recordPages);
         Unwritten = _newest = new ChangeLog();
         Reads = new PendingReads(this, Unwritten);
         if (count == 0)
@@ -90,6 +91,9 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
 
     /// <summary>A faster way to read records, while it is in use.</summary>
     public LeafIndex Leaves { get; }
+
+    /// <summary>Makes a series of writes faster.</summary>
+    public PathLoader Paths { get; }
 
     /// <summary>The memory of the cached records, the known ranges and the <see cref="Leaves"/>.</summary>
     public long CachedBytes => _recordPages.PageBytes + _rangePages.PageBytes + Leaves.Pages.PageBytes;

@@ -60,6 +60,10 @@ internal readonly ref struct Node
     /// <summary>The offset of a cell in the page.</summary>
     public int OffsetOf(int index) => _page.Length - Slots[index].Distance;
 
+    /// <summary>The offset of the cell that probably has a key, or lies next to it. Reads no cell. The leaf must not be empty.</summary>
+    public int LikelyOffsetOf(ReadOnlySpan<byte> key) =>
+        OffsetOf(Math.Min(Count - 1, CountBelow(Slots, Slot.HeadOf(key, _header.Shared.Length))));
+
     public Cell CellAt(int index)
     {
         var slot = Slots[index];

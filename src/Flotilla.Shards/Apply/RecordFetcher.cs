@@ -1,3 +1,5 @@
+using System.Runtime.InteropServices;
+using Flotilla.Data.Cache;
 using Flotilla.Redis;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.Requests.Batches;
@@ -16,12 +18,18 @@ namespace Flotilla.Shards.Apply;
 internal sealed class RecordFetcher(EntryContext entry, List<ParsedCommand> commands)
 {
     private readonly ChecksummedStore _store = entry.Machine.Store;
+    private readonly List<ReadOnlyMemory<byte>> _keysToLoad = [];
+    private int _loadedCommands; // The records of the commands before this position were already loaded into the CPU's cache.
     private int _prefetchedCommands; // The records of the commands before this position were already requested.
 
     /// <summary>Whether the database of the present command is in memory, if the command lists its keys.</summary>
     public RangeFetch Database { get; private set; }
 
-    public void BeginEntry() => _prefetchedCommands = 0;
+    public void BeginEntry()
+    {
+        _loadedCommands = 0;
+        _prefetchedCommands = 0;
+    }
 
     public void EndCommand() => Database = RangeFetch.NotNeeded;
 
@@ -36,6 +44,11 @@ internal sealed class RecordFetcher(EntryContext entry, List<ParsedCommand> comm
             {
                 return false;
             }
+        }
+
+        if (entry.Position >= _loadedCommands && _store.Cache is { } cache)
+        {
+            LoadIntoCpuCache(cache.Paths);
         }
 
         var hasAllInMemory = _store.Cache is not { IsWhole: false };
@@ -58,6 +71,22 @@ internal sealed class RecordFetcher(EntryContext entry, List<ParsedCommand> comm
 
     private static bool ListsDatabase(in ParsedCommand command) =>
         command is { Step: null, Redis: { Head.Form: BatchForm.Transaction, HasRange: true } };
+
+    // A batch is left out, since its key only routes it.
+    private void LoadIntoCpuCache(PathLoader paths)
+    {
+        _loadedCommands = Math.Min(commands.Count, entry.Position + PathLoader.MaxKeys);
+        foreach (ref readonly var command in CollectionsMarshal.AsSpan(commands)[entry.Position.._loadedCommands])
+        {
+            if (!command.IsBatch)
+            {
+                _keysToLoad.Add(command.Command.Key);
+            }
+        }
+
+        paths.Load(CollectionsMarshal.AsSpan(_keysToLoad));
+        _keysToLoad.Clear();
+    }
 
     private bool TryFetchKeys(in ParsedCommand command, RedisBatchRun? paused)
     {

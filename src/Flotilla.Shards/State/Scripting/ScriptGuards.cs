@@ -1,4 +1,3 @@
-using System.Runtime.InteropServices;
 using Flotilla.Primitives;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.Requests.Scripting;
@@ -29,12 +28,12 @@ namespace Flotilla.Shards.State.Scripting;
 internal sealed class ScriptGuards(StateMachine machine)
 {
     // For each slot, the number from which its mark is computed. A write increments it, and a complete batch of scripts replaces it.
-    private readonly Dictionary<ushort, ulong> _numbers = [];
+    private readonly SlotNumbers _numbers = new();
 
     public HeldSlots Holds { get; } = new(machine);
 
     /// <summary>The present mark of a slot.</summary>
-    public ulong MarkOf(Slot slot) => MarkAfter(slot, _numbers.GetValueOrDefault(slot.Value));
+    public ulong MarkOf(Slot slot) => MarkAfter(slot, _numbers.Of(slot));
 
     /// <summary>
     /// The mark that a slot has when its stored number is <paramref name="next"/>, as after a batch with this
@@ -62,8 +61,8 @@ internal sealed class ScriptGuards(StateMachine machine)
     {
         if (machine.Level >= FormatLevel.ScriptGuards)
         {
-            ref var number = ref CollectionsMarshal.GetValueRefOrAddDefault(_numbers, Slot.Of(key).Value, out _);
-            number++;
+            var slot = Slot.Of(key);
+            _numbers.Set(slot, _numbers.Of(slot) + 1);
         }
     }
 
@@ -82,24 +81,23 @@ internal sealed class ScriptGuards(StateMachine machine)
     }
 
     /// <summary>Records that all commands of a batch have run, by setting the mark that the next batch expects.</summary>
-    public void NoteWhole(Slot slot, ScriptGuard guard) => _numbers[slot.Value] = guard.Next;
+    public void NoteWhole(Slot slot, ScriptGuard guard) => _numbers.Set(slot, guard.Next);
 
     /// <summary>Encodes the marks and holds. Empty if there are none, so that earlier releases can read images of earlier levels.</summary>
     public ReadOnlyMemory<byte> Encode()
     {
-        if (_numbers.Count == 0 && !Holds.Any)
+        var numbers = _numbers.InOrder().ToList();
+        if (numbers.Count == 0 && !Holds.Any)
         {
             return default;
         }
 
-        var slots = _numbers.Keys.ToArray();
-        Array.Sort(slots);
         var writer = new EncodedWriter();
-        writer.Varint((ulong)slots.Length);
-        foreach (var slot in slots)
+        writer.Varint((ulong)numbers.Count);
+        foreach (var (slot, number) in numbers)
         {
-            writer.Varint(slot);
-            writer.Varint(_numbers[slot]);
+            writer.Varint(slot.Value);
+            writer.Varint(number);
         }
 
         Holds.Write(writer);
@@ -117,8 +115,8 @@ internal sealed class ScriptGuards(StateMachine machine)
         var reader = new EncodedReader<MalformedImageException>(encoded);
         for (var left = reader.Int32(0, Slot.Count); left > 0; left--)
         {
-            var slot = (ushort)reader.Varint(Slot.Count - 1);
-            _numbers[slot] = reader.Varint(ulong.MaxValue);
+            var slot = new Slot((ushort)reader.Varint(Slot.Count - 1));
+            _numbers.Set(slot, reader.Varint(ulong.MaxValue));
         }
 
         Holds.Read(ref reader);

@@ -7,16 +7,15 @@ namespace Flotilla.Node.Replicas.Loops;
 /// </summary>
 internal sealed class RequestGathering
 {
-    private const int MaxExtraPasses = 3;
-
     /// <summary>So many requests already share the fixed costs of a step well enough.</summary>
     private const int EnoughRequests = 64;
 
-    /// <summary>A step follows each pass that took this long, because acknowledgements and votes wait for the step too.</summary>
-    private const double LongPassMs = 1;
+    /// <summary>The step follows once its passes have taken this long, because acknowledgements and votes wait for it too.</summary>
+    private const double MaxGatheringMs = 3;
 
-    private int _extraPasses;
-    private int _requestsBefore;
+    // The requests and the time of the passes whose step was put off.
+    private int _gatheredRequests;
+    private double _gatheringMs;
 
     /// <summary>Whether to leave the step to the next pass. Call it once in each pass that has a reason to step.</summary>
     /// <param name="requests">The requests that wait for the step.</param>
@@ -24,10 +23,11 @@ internal sealed class RequestGathering
     /// <param name="isTimerDue">Whether a replica has work that is due.</param>
     public bool PutsOffStep(int requests, double passMs, bool isTimerDue)
     {
-        var keepArriving = requests - _requestsBefore > 1;
-        var putsOff = keepArriving && requests < EnoughRequests && _extraPasses < MaxExtraPasses && passMs < LongPassMs && !isTimerDue;
-        _extraPasses = putsOff ? _extraPasses + 1 : 0;
-        _requestsBefore = putsOff ? requests : 0;
+        var keepArriving = requests > Math.Max(1, _gatheredRequests);
+        var gatheringMs = _gatheringMs + passMs;
+        var putsOff = keepArriving && requests < EnoughRequests && gatheringMs < MaxGatheringMs && !isTimerDue;
+        _gatheredRequests = putsOff ? requests : 0;
+        _gatheringMs = putsOff ? gatheringMs : 0;
         return putsOff;
     }
 }

@@ -164,12 +164,6 @@ public static class FormatLevel
     /// <summary>From this level on, the checksum takes the edits of a collection's elements, and not the whole pages.</summary>
     public const int EditChecksums = 10;
 
-    /// <summary>
-    /// From this level on, a change of a collection's element writes all pages on its path, also those whose bytes stay the same. The cache
-    /// finds written pages faster than others.
-    /// </summary>
-    public const int WrittenPaths = 10;
-
     /// <summary>From this level on, the files of the records are compressed, and a checkpoint may consist of several files.</summary>
     public const int CompressedRecords = 10;
 

@@ -171,7 +171,7 @@ internal sealed partial class Collection
         _isChanged = true;
 
         var rebalancer = new Rebalancer(this);
-        rebalancer.RepairPath(_path, addedCount, addedBytes, growth, writesWholePath: call.Records.Level >= FormatLevel.WrittenPaths);
+        rebalancer.RepairPath(_path, addedCount, addedBytes, growth);
         _top = rebalancer.RepairTop(_top, growth);
     }
 }

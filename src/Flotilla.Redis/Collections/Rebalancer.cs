@@ -17,17 +17,16 @@ internal readonly struct Rebalancer(Collection collection)
     /// <param name="addedCount">How many elements were added; negative if some were removed.</param>
     /// <param name="addedBytes">How many bytes of elements were added; negative if some were removed.</param>
     /// <param name="growth">Where the elements were added.</param>
-    /// <param name="writesWholePath">Whether to write the inner pages also if their totals stay the same.</param>
-    public void RepairPath(List<(Page Page, Cell Cell)> path, long addedCount, long addedBytes, GrowthSide growth, bool writesWholePath)
+    public void RepairPath(List<(Page Page, Cell Cell)> path, long addedCount, long addedBytes, GrowthSide growth)
     {
-        var writesLinks = writesWholePath || addedCount != 0 || addedBytes != 0;
+        var changesTotals = addedCount != 0 || addedBytes != 0;
         var hasShrunk = addedBytes < 0;
         for (var level = path.Count - 1; level > 0; level--)
         {
             var page = path[level].Page;
             var (parent, linkCell) = path[level - 1];
             var oldParentBytes = parent.Bytes.Length;
-            if (writesLinks)
+            if (changesTotals)
             {
                 parent.Add(linkCell.ValueAt, addedCount, addedBytes);
             }

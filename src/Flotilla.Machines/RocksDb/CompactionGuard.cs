@@ -4,38 +4,25 @@ using Flotilla.Machines.Disk;
 namespace Flotilla.Machines.RocksDb;
 
 /// <summary>
-/// Delays compactions that could use up the free space that the Raft log needs. Thread-safe.
+/// Delays compactions after one has filled the disk, since each retry would use up the free space that the Raft log needs. Thread-safe.
 /// </summary>
 /// <remarks>
-/// <list type="number">
-/// <item>The node's reserve has space for one compaction. A further one begins only if the inputs of all running compactions fit into the
-/// free space beyond that reserve. So on a small disk, compactions run one at a time.</item>
-/// <item>After a compaction has filled the disk, the next one proceeds once the disk has as much free space as the size of its input.
-/// RocksDB's own option for this is not used, because it blocks manual compactions too. Manual compactions usually write far less than they
-/// read, and nothing else frees the space of deleted records.</item>
-/// </list>
+/// A compaction proceeds once the disk has as much free space as the size of its input. RocksDB's own option for this is not used,
+/// because it blocks manual compactions too. Manual compactions usually write far less than they read, and nothing else frees the space
+/// of deleted records.
 /// </remarks>
-/// <param name="freeBytes">Returns the free space of the disk.</param>
-/// <param name="reservedBytes">Returns <see cref="IRecordDisk.ReservedBytes"/>.</param>
-internal sealed class CompactionGuard(Func<long> freeBytes, Func<long> reservedBytes)
+internal sealed class CompactionGuard(FileDisk files)
 {
     private const int PollIntervalMs = 1000;
 
     /// <summary>RocksDB deletes the input files of a compaction soon after it has reported the compaction as finished.</summary>
     private const int DeletedAfterMs = 1000;
 
-    /// <summary>What parallel compactions leave free: the reserve for one compaction, and as much for the next checkpoints.</summary>
-    private const long HeadroomBytes = 2 * IRecordDisk.CompactionBytes;
-
     private readonly object _gate = new();
-
-    // The input size of each running compaction, by its thread. RocksDB reports the beginning and the end on the same thread.
-    private readonly Dictionary<int, long> _running = [];
 
     // The input files of compactions, by path. DeletedAtMs is long.MaxValue while the compaction runs.
     private readonly ConcurrentDictionary<string, (long Bytes, long DeletedAtMs)> _inputs = new(StringComparer.Ordinal);
     private bool _isHoldingBack;
-    private bool _isClosed;
     private int _bypasses;
 
     /// <summary>The size of the input files of admitted compactions, until these files are deleted.</summary>
@@ -48,13 +35,10 @@ internal sealed class CompactionGuard(Func<long> freeBytes, Func<long> reservedB
     /// <summary>Stops holding compactions back, because one has succeeded.</summary>
     public void StopHoldingBack() => ChangeAndNotify(() => _isHoldingBack = false);
 
-    /// <summary>Holds nothing back until <see cref="EndBypass"/>, because a manual compaction may wait for delayed ones.</summary>
+    /// <summary>Admits all compactions until <see cref="EndBypass"/>, because a manual compaction may wait for delayed ones.</summary>
     public void BeginBypass() => ChangeAndNotify(() => _bypasses++);
 
     public void EndBypass() => ChangeAndNotify(() => _bypasses--);
-
-    /// <summary>Admits all compactions from now on, because RocksDB does not report their ends while it closes.</summary>
-    public void Close() => ChangeAndNotify(() => _isClosed = true);
 
     /// <summary>Blocks the thread of a compaction until the compaction may begin.</summary>
     /// <param name="inputs">The paths of the compaction's input files.</param>
@@ -75,8 +59,6 @@ internal sealed class CompactionGuard(Func<long> freeBytes, Func<long> reservedB
     /// <summary>Records that the compaction of these files has ended, successfully or not.</summary>
     public void NoteEnded(IReadOnlyList<string> inputs)
     {
-        ChangeAndNotify(() => _running.Remove(Environment.CurrentManagedThreadId));
-
         // Forget the files that RocksDB has deleted by now. For the files of this compaction, record when it will have deleted them.
         var now = Environment.TickCount64;
         foreach (var input in _inputs)
@@ -96,19 +78,12 @@ internal sealed class CompactionGuard(Func<long> freeBytes, Func<long> reservedB
     {
         lock (_gate)
         {
-            while (!_isClosed && (WouldFillDiskAgain(bytes) || LacksSpaceBesideOthers(bytes)))
+            while (_isHoldingBack && _bypasses == 0 && files.FreeBytes < bytes)
             {
                 _ = Monitor.Wait(_gate, PollIntervalMs);
             }
-
-            _running[Environment.CurrentManagedThreadId] = bytes;
         }
     }
-
-    private bool WouldFillDiskAgain(long bytes) => _isHoldingBack && _bypasses == 0 && freeBytes() < bytes;
-
-    private bool LacksSpaceBesideOthers(long bytes) =>
-        _running.Count > 0 && freeBytes() - reservedBytes() - HeadroomBytes < _running.Values.Sum() + bytes;
 
     private void ChangeAndNotify(Action change)
     {

@@ -61,6 +61,9 @@ internal static unsafe partial class Rocks
     [LibraryImport(Library, EntryPoint = "rocksdb_set_options", StringMarshalling = StringMarshalling.Utf8)]
     public static partial void SetOptions(RocksHandle db, int count, string[] names, string[] values, ref nint error);
 
+    [LibraryImport(Library, EntryPoint = "rocksdb_set_db_options", StringMarshalling = StringMarshalling.Utf8)]
+    public static partial void SetDatabaseOptions(RocksHandle db, int count, string[] names, string[] values, ref nint error);
+
     [LibraryImport(Library, EntryPoint = "rocksdb_compact_range")]
     public static partial void Compact(RocksHandle db, ReadOnlySpan<byte> from, nint fromBytes, ReadOnlySpan<byte> end, nint endBytes);
 

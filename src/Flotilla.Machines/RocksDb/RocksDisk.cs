@@ -19,7 +19,7 @@ namespace Flotilla.Machines.RocksDb;
 /// <item>Ingestion ignores RocksDB's write stalls. The caller must heed <see cref="Backlog"/>.</item>
 /// <item>If a write of the <c>MANIFEST</c> fails, RocksDB deletes its links to the ingested files, although the <c>MANIFEST</c> on disk
 /// may list them. So this class keeps the files under their temporary names and refuses further commits. If RocksDB misses the files at
-/// the next start, they are put back.</item>
+/// the next start, they are put back (<see cref="LeftoverFiles"/>).</item>
 /// <item>A compaction does not preserve values for a snapshot at sequence number 0, so the database must get past that number. An
 /// ingestion raises the number if a snapshot exists. So the first ingestion takes a snapshot for that purpose. Later ingestions take none,
 /// since RocksDB would rewrite each file with a sequence number only to clear that number.</item>
@@ -46,26 +46,30 @@ public sealed partial class RocksDisk : IRecordDisk
     /// <param name="compresses">The first value of <see cref="Compresses"/>, because compactions may begin at once.</param>
     /// <exception cref="DamagedRecordsException">A file is damaged or missing.</exception>
     public RocksDisk(string folder, long cacheBytes, bool compresses)
+        : this(folder, new RocksSettings(cacheBytes, compresses, IsLazy: true))
+    {
+    }
+
+    internal RocksDisk(string folder, RocksSettings settings)
     {
         _folder = folder;
         _files = new FileDisk(folder);
         ManifestCheck.Run(folder, _files);
-        Compresses = compresses;
-        _settings = new RocksSettings(cacheBytes, compresses, IsLazy: true).ForSpace(_files.FreeBytes, MeasureFiles());
+        Compresses = settings.Compresses;
+        _settings = settings.ForSpace(_files.FreeBytes, MeasureFiles());
         nint error = 0;
         Rocks.ParseOptions(_options, _settings.Text, _options, ref error);
         RocksErrors.Check(error, folder);
-        _compactionGuard = new CompactionGuard(() => _files.FreeBytes, () => ReservedBytes);
+        _compactionGuard = new CompactionGuard(_files);
         _backgroundErrors = new BackgroundErrors(folder, _compactionGuard);
         _backgroundErrors.Listen(_options);
-        var leftovers = _files.List().Where(static name => name.EndsWith(CommitFiles.Suffix, StringComparison.Ordinal)).ToList();
-        leftovers.Sort(StringComparer.Ordinal);
-        _db = OpenOrRepair(leftovers);
+        var leftovers = new LeftoverFiles(_files);
+        _db = leftovers.OpenOrRepair(Open);
         _currentView = new RocksView(folder, _db, snapshot: null);
         try
         {
             // Delete them only now: holding RocksDB's lock proves that no other process writes them.
-            leftovers.ForEach(_files.Delete);
+            leftovers.Delete();
         }
         catch (IOException)
         {
@@ -199,7 +203,7 @@ public sealed partial class RocksDisk : IRecordDisk
     /// <summary>Closes the database, once no read and no view uses it.</summary>
     public void Dispose()
     {
-        _compactionGuard.Close(); // Closing waits for running compactions.
+        _compactionGuard.BeginBypass(); // Closing waits for running compactions.
         _currentView.Dispose();
         _db.Dispose();
         _options.Dispose();
@@ -207,18 +211,8 @@ public sealed partial class RocksDisk : IRecordDisk
 
     private static long NumberIn(Match match) => long.Parse(match.Groups["number"].ValueSpan, CultureInfo.InvariantCulture);
 
-    [GeneratedRegex(@"(?<number>\d+)\.sst", RegexOptions.NonBacktracking)]
-    private static partial Regex SortedFileName();
-
     [GeneratedRegex(@"raw (?:key|value) size=(?<number>\d+)", RegexOptions.NonBacktracking)]
     private static partial Regex UncompressedSize();
-
-    // The number of the SST file that an error mentions, if that file does not exist; otherwise null.
-    private long? MissingFileIn(DamagedRecordsException failure)
-    {
-        var mention = SortedFileName().Match(failure.Message);
-        return mention.Success && !File.Exists(_files.PathOf(mention.Value)) ? NumberIn(mention) : null;
-    }
 
     private RocksHandle Open()
     {
@@ -226,49 +220,6 @@ public sealed partial class RocksDisk : IRecordDisk
         var db = new RocksHandle(() => Rocks.Open(_options, _folder, ref error), Rocks.Close, _options);
         RocksErrors.Check(error, _folder);
         return db;
-    }
-
-    // Opens the database. The leftovers are the temporary files of a commit that has failed or was interrupted, in order.
-    private RocksHandle OpenOrRepair(List<string> leftovers)
-    {
-        try
-        {
-            return Open();
-        }
-        catch (DamagedRecordsException e) when (MissingFileIn(e) is { } missing)
-        {
-            // The missing file may be any of the leftovers (invariant 5). RocksDB has given them consecutive numbers.
-            for (var firstNumber = missing; firstNumber > missing - leftovers.Count; firstNumber--)
-            {
-                if (TryOpenWith(leftovers, firstNumber) is { } db)
-                {
-                    return db;
-                }
-            }
-
-            throw;
-        }
-    }
-
-    // Tries the leftovers in the place of the SST files from a number on. This is safe: RocksDB rejects a wrong file, by the size and the
-    // unique id in the MANIFEST. The renames are then undone.
-    private RocksHandle? TryOpenWith(List<string> leftovers, long firstNumber)
-    {
-        var renames = leftovers
-            .Select((leftover, i) => (From: leftover, To: $"{firstNumber + i:D6}.sst"))
-            .Where(rename => !File.Exists(_files.PathOf(rename.To)))
-            .ToList();
-        renames.ForEach(rename => _files.Rename(rename.From, rename.To));
-        _files.SyncDirectory();
-        try
-        {
-            return Open();
-        }
-        catch (DamagedRecordsException)
-        {
-            renames.ForEach(rename => _files.Rename(rename.To, rename.From));
-            return null;
-        }
     }
 
     // Changes the options of the open database. Only commits make it grow, so it is enough that each commit does this first.
@@ -279,14 +230,17 @@ public sealed partial class RocksDisk : IRecordDisk
             return;
         }
 
-        nint error = 0;
         var options = settings.Changeable;
         string[] names = [.. options.Select(static option => option.Name)];
         string[] values = [.. options.Select(static option => option.Value)];
+        nint error = 0;
+        nint parallelError = 0;
+        Rocks.SetDatabaseOptions(_db, 1, ["max_background_compactions"], [$"{settings.ParallelCompactions}"], ref parallelError);
         Rocks.SetOptions(_db, options.Length, names, values, ref error);
 
         // RocksDB applies the options, and then copies them to a file that is never read. If that fails, the next commit tries again.
-        if (RocksErrors.Take(error, _folder) is null)
+        IOException?[] failures = [RocksErrors.Take(parallelError, _folder), RocksErrors.Take(error, _folder)];
+        if (failures is [null, null])
         {
             _settings = settings;
         }

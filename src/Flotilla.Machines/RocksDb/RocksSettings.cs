@@ -44,7 +44,16 @@ internal sealed record RocksSettings(long CacheBytes, bool Compresses, bool IsLa
         + "info_log_level=WARN_LEVEL;max_log_file_size=1048576;keep_log_file_num=2;allow_fallocate=false;"
         + $"max_background_flushes=1;{WriteBuffer};{CompressionLevel};{ManifestLimit};{FilePerStore}";
 
-    /// <summary>The options that can change while the database is open.</summary>
+    /// <summary>The cores of the machine.</summary>
+    public int Cores { get; init; } = Machine.Current.ProcessorCount;
+
+    /// <summary>How many compactions may run at a time. This can change while the database is open.</summary>
+    public int ParallelCompactions { get; private init; } = 1;
+
+    /// <summary>One thread for two cores. Each has buffers outside the heap, so a node with little memory gets fewer.</summary>
+    public int Threads => (int)Math.Clamp(Math.Min(Cores / 2, CacheBytes / CacheBytesPerThread), 1, MaxThreads);
+
+    /// <summary>The options of the records that can change while the database is open.</summary>
     public (string Name, string Value)[] Changeable
     {
         get
@@ -77,10 +86,9 @@ internal sealed record RocksSettings(long CacheBytes, bool Compresses, bool IsLa
             var maxOpenFiles = descriptors < PlentyOfDescriptors ? descriptors / 16 : unlimited;
 
             // Only one compaction at a time can take the new files, so its keys are divided among threads too (subcompactions).
-            var threads = CompactionThreads(Machine.Current.ProcessorCount);
             var changeable = string.Join(';', Changeable.Select(static option => $"{option.Name}={option.Value}"));
-            return $"{Fixed};{changeable};max_open_files={maxOpenFiles};max_background_compactions={threads};"
-                + $"max_subcompactions={threads};block_based_table_factory={{{Table};{Caching};block_cache={CacheBytes}}}";
+            return $"{Fixed};{changeable};max_open_files={maxOpenFiles};max_background_compactions={ParallelCompactions};"
+                + $"max_subcompactions={Threads};block_based_table_factory={{{Table};{Caching};block_cache={CacheBytes}}}";
         }
     }
 
@@ -92,16 +100,20 @@ internal sealed record RocksSettings(long CacheBytes, bool Compresses, bool IsLa
         $"compression={Compression};{CompressionLevel};"
         + $"block_based_table_factory={{{Table};no_block_cache=true;partition_filters={(isShortLived ? "false" : "true")}}}";
 
-    /// <summary>One thread for two cores. Each has buffers outside the heap, so a node with little memory gets fewer.</summary>
-    public int CompactionThreads(int cores) => (int)Math.Clamp(Math.Min(cores / 2, CacheBytes / CacheBytesPerThread), 1, MaxThreads);
-
-    /// <summary>These settings, with lazy compactions if the disk has ample space for them and for the garbage that they leave.</summary>
+    /// <summary>
+    /// These settings, with lazy compactions if the disk has ample space for them and for the garbage that they leave. Each parallel
+    /// compaction needs further space. Making it wait instead would save none, because a waiting compaction keeps all present files.
+    /// </summary>
     /// <param name="spareBytes">The free space beyond <see cref="IRecordDisk.ReservedBytes"/>.</param>
     /// <param name="fileBytes">The size of the database.</param>
     public RocksSettings ForSpace(long spareBytes, long fileBytes)
     {
         // Becoming lazy takes twice the space of staying lazy, so that the settings do not flap.
         var neededBytes = LazyCompactionBytes + (fileBytes / 4);
-        return this with { IsLazy = spareBytes >= (IsLazy ? neededBytes : 2 * neededBytes) };
+        return this with
+        {
+            IsLazy = spareBytes >= (IsLazy ? neededBytes : 2 * neededBytes),
+            ParallelCompactions = (int)Math.Clamp(1 + ((spareBytes - neededBytes) / IRecordDisk.CompactionBytes), 1, Threads),
+        };
     }
 }

@@ -14,6 +14,8 @@ public sealed class CompactionTests : IDisposable
     private const long MiB = 1 << 20;
     private const long GiB = 1 << 30;
 
+    private static readonly RocksSettings WithEightCores = new(64 * MiB, Compresses: true, IsLazy: true) { Cores = 8 };
+
     private readonly DirectoryInfo _folder = Directory.CreateTempSubdirectory("flotilla-records-");
 
     public void Dispose() => _folder.Delete(recursive: true);
@@ -117,31 +119,26 @@ public sealed class CompactionTests : IDisposable
     [Theory]
     [InlineData(1, 200, 1), InlineData(2, 200, 1), InlineData(8, 200, 4), InlineData(64, 200, 8), InlineData(64, 22, 2)]
     public void Compaction_threads_follow_the_cores_and_the_memory(int cores, int cacheMiB, int threads) =>
-        Assert.Equal(threads, new RocksSettings(cacheMiB * MiB, Compresses: true, IsLazy: true).CompactionThreads(cores));
+        Assert.Equal(threads, new RocksSettings(cacheMiB * MiB, Compresses: true, IsLazy: true) { Cores = cores }.Threads);
 
     [Theory]
-    [InlineData(2000, true), InlineData(1999, false)]
+    [InlineData(0, 1), InlineData(4607, 1), InlineData(4608, 2), InlineData(5200, 3), InlineData(100_000, 4)]
+    public void Each_parallel_compaction_needs_space_of_its_own(int spareMiB, int compactions) =>
+        Assert.Equal(compactions, WithEightCores.ForSpace(spareMiB * MiB, fileBytes: 0).ParallelCompactions);
+
+    [Fact]
     [Trait("Hazard", "16")]
-    public void A_second_compaction_runs_beside_the_first_only_if_both_fit_beyond_the_reserve(int spareBytes, bool areParallel)
+    public void Compactions_stop_being_parallel_when_the_free_space_shrinks()
     {
-        string[] inputs = [Path.Combine(_folder.FullName, "input.sst")];
-        File.WriteAllBytes(inputs[0], new byte[1000]);
-        using var hasChecked = new ManualResetEventSlim();
-        var guard = new CompactionGuard(FreeBytes, reservedBytes: static () => 256 * MiB);
-        guard.WaitToBegin(inputs);
-        var second = new Thread(() => guard.WaitToBegin(inputs));
-        second.Start();
-        hasChecked.Wait(TestContext.Current.CancellationToken);
+        using var disk = new RocksDisk(_folder.FullName, WithEightCores) { ReservedBytes = long.MaxValue / 2 };
+        Write(disk, [1], 0);
+        Assert.Contains("  max_background_compactions=1", PresentOptions(), StringComparer.Ordinal);
 
-        Assert.Equal(areParallel, second.Join(areParallel ? 30_000 : 100));
-        guard.NoteEnded(inputs);
-        Assert.True(second.Join(30_000));
+        disk.ReservedBytes = -100 * GiB;
+        Write(disk, [1], 0);
+        Assert.Contains("  max_background_compactions=4", PresentOptions(), StringComparer.Ordinal);
 
-        long FreeBytes()
-        {
-            hasChecked.Set();
-            return (256 * MiB) + GiB + spareBytes;
-        }
+        string[] PresentOptions() => File.ReadAllLines(Directory.GetFiles(_folder.FullName, "OPTIONS-*").Max(StringComparer.Ordinal)!);
     }
 
     private static void Write(RocksDisk disk, byte[] value, params byte[] keys) =>

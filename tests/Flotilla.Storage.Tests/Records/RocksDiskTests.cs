@@ -119,6 +119,28 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
         Assert.Empty(Directory.GetFiles(Folder, "*.part"));
     }
 
+    [Fact]
+    public void A_repair_that_has_crashed_during_a_wrong_guess_is_repeated()
+    {
+        using (var disk = Open())
+        {
+            SplitCommits.WriteNext(disk);
+        }
+
+        // The guess has given the second file the number of the first, and the first one the number before that.
+        var files = Directory.GetFiles(Folder, "*.sst").Order(StringComparer.Ordinal).ToList();
+        string[] guesses = [Path.Combine(Folder, "000000.sst"), files[0], files[1]];
+        for (var i = 0; i < files.Count; i++)
+        {
+            File.Move(files[i], guesses[i]);
+            File.AppendAllText(Path.Combine(Folder, "renames"), $"left-{i}.part {Path.GetFileName(guesses[i])}\n");
+        }
+
+        using var repaired = Open();
+        Assert.Equal(1UL, SplitCommits.Last(repaired));
+        Assert.False(File.Exists(Path.Combine(Folder, "renames")));
+    }
+
     [Theory, Slow]
     [InlineData("EPERM")]
     [InlineData("ENOSYS")]

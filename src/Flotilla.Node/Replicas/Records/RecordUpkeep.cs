@@ -42,6 +42,7 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
     private long? _commitsWhenDue; // The number of commits when the next compaction became due; null if none is due.
     private volatile bool _isCompactionRequested;
     private double _compression = 1; // The size of the files divided by their uncompressed size.
+    private bool _hasCompacted; // since _compression was measured
     private long _fileBytesAtLastTick;
     private long _unmeasuredBytes; // How much the size of the files has risen and fallen since _compression was measured.
 
@@ -77,6 +78,7 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
         {
             await RunOnOwnThreadAsync(() => stores.Reclaim(dropped.Store, stop));
             _dropped.TryDequeue(out _);
+            _hasCompacted = true;
         }
 
         await UpdateCompressionAsync();
@@ -94,6 +96,8 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
         if (mayCompact)
         {
             await RunOnOwnThreadAsync(() => Compact(stop));
+            _hasCompacted = true;
+            await UpdateCompressionAsync();
         }
         else if (NodeClock.Now >= _scrubAt)
         {
@@ -109,14 +113,18 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
         await thread.Run(work);
     }
 
-    /// <summary>Measures the compression again once the files have changed by 1/64, because a measurement visits every file.</summary>
+    /// <summary>
+    /// A measurement visits every file, so it is repeated only once the files have changed by 1/64, or after a compaction. That may have
+    /// removed records that took almost no space, and with the old ratio the remaining ones would look like garbage.
+    /// </summary>
     private async Task UpdateCompressionAsync()
     {
         var fileBytes = stores.Disk.Bytes;
         _unmeasuredBytes += Math.Abs(fileBytes - _fileBytesAtLastTick);
         _fileBytesAtLastTick = fileBytes;
-        if (stores.Disk.Compresses && _unmeasuredBytes > fileBytes / 64 && disk.IsInPlace())
+        if (stores.Disk.Compresses && (_hasCompacted || _unmeasuredBytes > fileBytes / 64) && disk.IsInPlace())
         {
+            _hasCompacted = false;
             _unmeasuredBytes = 0; // A failure is not retried at once, so that it can't prevent compactions and scrubs.
             await RunOnOwnThreadAsync(() => Volatile.Write(ref _compression, stores.Disk.MeasureCompression()));
         }

@@ -291,7 +291,8 @@ public sealed class RecordCacheTests
             return lines is null ? 0 : 1;
         }
 
-        if (!cache.Fetch(key))
+        var isBlindWrite = kind is 1 or 2 && random.Next(3) > 0;
+        if (!(isBlindWrite ? cache.FetchForWrite(key) : cache.Fetch(key)))
         {
             return 0;
         }

@@ -103,6 +103,21 @@ internal sealed class ChangeLog
         }
     }
 
+    /// <summary>Whether this log or a later one has a change of a key.</summary>
+    public bool HasChangeOf(ReadOnlySpan<byte> key)
+    {
+        for (var log = this; log is not null; log = log.Next)
+        {
+            log.Index(int.MaxValue);
+            if (log._index.Contains(key))
+            {
+                return true;
+            }
+        }
+
+        return false;
+    }
+
     /// <summary>Applies the last change of each key in a range to a tree.</summary>
     public void Replay(KeyRange range, BTree tree)
     {

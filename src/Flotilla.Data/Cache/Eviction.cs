@@ -29,7 +29,23 @@ internal sealed class Eviction(RecordCache cache, BTree tree, RangeSet known, Ra
     /// </summary>
     private const int LeastBytesForTail = 32 << 10;
 
+    /// <summary>Holes that total less than the limit divided by this number are not worth a compaction.</summary>
+    private const int HarmlessHolesDivisor = 256;
+
     private byte[] _hand = [];
+    private double _capacityRatioAtEviction;
+
+    /// <summary>Some records were evicted, and the cache is too small to hold them all.</summary>
+    public bool IsUnavoidable => !cache.IsWhole && CapacityRatio < 1;
+
+    /// <summary>
+    /// All records would probably fit. The estimate may be too low, so after an eviction this requires more capacity than at that time.
+    /// Otherwise a cache that warms up would read and evict without end.
+    /// </summary>
+    public bool IsUnlikely => CapacityRatio > Math.Max(1, _capacityRatioAtEviction) * 17 / 16;
+
+    // How many times all records would fit, by the estimate.
+    private double CapacityRatio => cache.MaxBytes / (cache.WholeBytes + 1.0);
 
     /// <summary>
     /// Whether the cache's owner will call again without being asked: if ranges are pinned, a disk read is pending, and its completion
@@ -37,8 +53,23 @@ internal sealed class Eviction(RecordCache cache, BTree tree, RangeSet known, Ra
     /// </summary>
     private bool IsNextCallCertain => !pinned.IsEmpty;
 
+    /// <summary>Evicts, and compacts the memory of the records and of the known ranges. Returns false if it has stopped early.</summary>
+    public bool Run(Arena recordPages, Arena rangePages)
+    {
+        if (cache.CachedBytes > cache.MaxBytes || cache.LongBytes > cache.MaxLongBytes)
+        {
+            _capacityRatioAtEviction = CapacityRatio;
+        }
+
+        var isDone = EvictLongValues(recordPages.LongValues);
+        isDone &= EvictRecords();
+        isDone &= recordPages.Compact(cache.MaxBytes / HarmlessHolesDivisor);
+        isDone &= rangePages.Compact(cache.MaxBytes / HarmlessHolesDivisor);
+        return isDone;
+    }
+
     /// <summary>Evicts until the cache is within its limit, or has only pinned records. Returns false if it has stopped early.</summary>
-    public bool EvictRecords()
+    private bool EvictRecords()
     {
         // Remember that no record follows the last one, so that ascending keys, as in a restore, are written without a read.
         var willEvict = cache.CachedBytes > cache.MaxBytes;
@@ -53,7 +84,7 @@ internal sealed class Eviction(RecordCache cache, BTree tree, RangeSet known, Ra
     }
 
     /// <summary>Evicts long values until they are within their limit, or all are pinned. Returns false if it has stopped early.</summary>
-    public bool EvictLongValues(LongValues longValues)
+    private bool EvictLongValues(LongValues longValues)
     {
         // One round through the values clears their marks, and a second round evicts the values that were marked.
         var maxSweeps = 2 * longValues.Count;

@@ -16,10 +16,13 @@ internal sealed class PendingReads(RecordCache cache, ChangeLog unwritten)
     /// <summary>The most pending disk reads. Further callers wait without a read, so that a hung disk cannot fill the memory.</summary>
     public const int MaxReads = 4096;
 
+    /// <summary>The usual size of a read of a range.</summary>
+    public const int MaxReadBytes = 256 << 10;
+
     private readonly HashSet<RecordRead> _underWay = [];
 
     // The start keys of pending reads. Point reads and range reads are tracked separately, or point reads could starve a scan.
-    private readonly HashSet<ReadOnlyMemory<byte>> _keys = new(SameBytes.Instance);
+    private readonly Dictionary<ReadOnlyMemory<byte>, RecordRead> _keys = new(SameBytes.Instance);
     private readonly HashSet<ReadOnlyMemory<byte>> _rangeStarts = new(SameBytes.Instance);
     private readonly List<RecordRead> _notHandedOut = [];
 
@@ -29,16 +32,23 @@ internal sealed class PendingReads(RecordCache cache, ChangeLog unwritten)
     /// <summary>The box of the reads that started before the last checkpoint became durable.</summary>
     private StrongBox<ChangeLog?> _earlierReplayFrom = new();
 
+    /// <summary>The most that one read ahead may bring: an eighth of the cache.</summary>
+    public long MaxBytesAhead => Math.Max(1, cache.MaxBytes / 8);
+
     private bool HasCapacity => _underWay.Count < MaxReads;
 
     /// <summary>Requests one key, unless that read is under way. That case must be cheap: callers ask again after each answer.</summary>
-    public void Request(ReadOnlySpan<byte> key)
+    public void Request(ReadOnlySpan<byte> key, bool writesAround)
     {
-        if (HasCapacity && !_keys.GetAlternateLookup<ReadOnlySpan<byte>>().Contains(key))
+        if (_keys.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(key, out var pending))
         {
-            var range = KeyRange.Of(key);
-            _keys.Add(range.From);
-            Add(new RecordRead(cache, _replayFrom, range, maxBytes: 0));
+            pending.WritesAround &= writesAround; // If anybody needs the record in the cache, it goes there.
+        }
+        else if (HasCapacity)
+        {
+            var read = new RecordRead(cache, _replayFrom, KeyRange.Of(key), maxBytes: 0) { WritesAround = writesAround };
+            _keys.Add(read.Range.From, read);
+            Add(read);
         }
     }
 
@@ -70,30 +80,32 @@ internal sealed class PendingReads(RecordCache cache, ChangeLog unwritten)
         _notHandedOut.Clear();
     }
 
-    /// <summary>False if the cache does not wait for this read.</summary>
-    public bool TryRemove(RecordRead read)
+    /// <summary>Passes the result of a read to its cursor, or to the parts of the cache. Returns whether the cache got it.</summary>
+    public bool Complete(RecordRead read, BTree tree, RangeSet known, WriteAround writeAround)
     {
+        var answer = read.Answer;
         if (!_underWay.Remove(read))
         {
-            return false;
+            throw new ArgumentException("This cache does not wait for that read.", nameof(read));
         }
 
         if (read.Window is null)
         {
-            var startKeys = read.IsOfOneKey ? _keys : _rangeStarts;
-            startKeys.Remove(read.Range.From);
+            _ = read.IsOfOneKey ? _keys.Remove(read.Range.From) : _rangeStarts.Remove(read.Range.From);
         }
 
-        return true;
-    }
+        read.Window?.Fill(read);
+        read.Forget();
 
-    /// <summary>If no read is under way, frees the change logs that are on disk by now and were kept only for earlier reads.</summary>
-    public void ForgetWritten()
-    {
-        if (_underWay.Count == 0)
+        // A cursor's read bypasses the cache, and a stale read is ignored.
+        var isForCache = read.Window is null && read.Unwritten.Value is not null;
+        if (isForCache && !writeAround.TryAdd(read, answer.Records))
         {
-            _earlierReplayFrom.Value = null;
+            read.AddToCache(answer, tree, known);
         }
+
+        ForgetWritten();
+        return isForCache;
     }
 
     /// <summary>Records that the disk has all changes that precede the given log.</summary>
@@ -105,6 +117,15 @@ internal sealed class PendingReads(RecordCache cache, ChangeLog unwritten)
             _earlierReplayFrom = _replayFrom;
             _replayFrom = new(changes);
             ForgetWritten();
+        }
+    }
+
+    /// <summary>If no read is under way, frees the change logs that are on disk by now and were kept only for earlier reads.</summary>
+    private void ForgetWritten()
+    {
+        if (_underWay.Count == 0)
+        {
+            _earlierReplayFrom.Value = null;
         }
     }
 

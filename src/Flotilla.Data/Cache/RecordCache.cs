@@ -17,16 +17,13 @@ namespace Flotilla.Data.Cache;
 /// <item>No result depends on what is cached. Reading or changing an unknown key throws: it is never taken for missing.</item>
 /// <item>While a caller waits for the disk, the records that it already has are <em>pinned</em>: not evicted until a read completes.
 /// It retries before the next eviction, and so gets all its records together, however small the cache is.</item>
+/// <item>After <see cref="FetchForWrite"/>, an unknown key may be used until the next eviction (<see cref="WriteAround"/>).</item>
 /// </list>
 /// </remarks>
 public sealed class RecordCache : IRecordStore, IKeyIndex
 {
     /// <summary>The longest key, in bytes. Ends of ranges and keys on disk have a few more.</summary>
     public const int MaxKeyBytes = BTree.MaxKeyBytes - 8;
-
-    private const int MaxReadBytes = 256 << 10;
-    private const int ReadSizeDivisor = 8; // One read fills at most this fraction of the cache.
-    private const int HarmlessHolesDivisor = 256; // Holes that total less than this fraction of the limit are not worth a compaction.
 
     private readonly Arena _recordPages;
     private readonly Arena _rangePages;
@@ -36,9 +33,9 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     private readonly RangeSet _pinned = new(new BTree());
     private readonly Eviction _eviction;
     private readonly RewrittenRecords _rewritten;
+    private readonly WriteAround _writeAround = new();
     private ChangeLog _newest; // The log that takes new changes.
     private long _frozenBytes; // The memory of the unwritten change logs before _newest, which checkpoints have closed.
-    private double _capacityRatioAtEviction;
 
     /// <summary>Creates an empty cache in front of a disk that holds the given number of records and bytes.</summary>
     public RecordCache(SlabPool slabs, long count = 0, long bytes = 0)
@@ -115,43 +112,17 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
 
     internal PendingReads Reads { get; }
 
-    // How many times all records would fit, by the estimate.
-    private double CapacityRatio => MaxBytes / (WholeBytes + 1.0);
-
     /// <inheritdoc/>
-    public bool Fetch(ReadOnlySpan<byte> key)
-    {
-        if (IsWhole || _tree.MarkUsed(key) || KnowsWithoutRecord(key))
-        {
-            return true;
-        }
+    public bool Fetch(ReadOnlySpan<byte> key) => Fetch(key, writesAround: false);
 
-        Reads.Request(key);
-        return false;
-    }
+    /// <summary>
+    /// As <see cref="Fetch(ReadOnlySpan{byte})"/>, for a key that is about to be put or removed. If the cache is too small for all records,
+    /// neither the old record nor the new one enters it, unless the key was written recently.
+    /// </summary>
+    public bool FetchForWrite(ReadOnlySpan<byte> key) => _writeAround.Contains(key) || Fetch(key, _eviction.IsUnavoidable);
 
-    /// <summary>Whether all these keys are known. If not, the others are requested, and the known ones stay meanwhile.</summary>
-    public bool Fetch(IReadOnlyList<ReadOnlyMemory<byte>> keys)
-    {
-        ArgumentNullException.ThrowIfNull(keys);
-        var areAllKnown = true;
-        for (var i = 0; i < keys.Count; i++)
-        {
-            areAllKnown &= Fetch(keys[i].Span);
-        }
-
-        Keep(!areAllKnown && keys.Count > 1 ? keys : []); // A single key needs no pin, because it is used as soon as it arrives.
-        return areAllKnown;
-    }
-
-    /// <summary>Pins the records of these keys in memory until the next disk read completes.</summary>
-    public void Keep(IEnumerable<ReadOnlyMemory<byte>> keys)
-    {
-        foreach (var key in keys.Where(static key => key.Length <= MaxKeyBytes))
-        {
-            _pinned.Add(KeyRange.Of(key.Span));
-        }
-    }
+    /// <summary>Pins the record of a key in memory until the next disk read completes.</summary>
+    internal void Keep(ReadOnlySpan<byte> key) => _pinned.Add(KeyRange.Of(key));
 
     /// <inheritdoc/>
     public byte[]? VisitKnown<TVisitor>(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, ref TVisitor visitor)
@@ -176,7 +147,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
         }
 
         _pinned.Add(knownPart);
-        ReadAhead(prefix, firstUnknown, MaxReadBytes);
+        ReadAhead(prefix, firstUnknown, PendingReads.MaxReadBytes);
         return firstUnknown;
     }
 
@@ -186,7 +157,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
 
     /// <summary>Requests at most the given number of bytes of the records with a prefix, starting at a key.</summary>
     public void ReadAhead(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, int maxBytes) =>
-        Reads.Request(KeyRange.Of(prefix, from), Math.Clamp(MaxBytes / ReadSizeDivisor, 1, maxBytes));
+        Reads.Request(KeyRange.Of(prefix, from), Math.Min(Reads.MaxBytesAhead, maxBytes));
 
     /// <summary>Marks a key as known without a disk read. The caller must be certain that the key has no record.</summary>
     public void KnowMissing(ReadOnlySpan<byte> key)
@@ -201,8 +172,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     /// <remarks>Does nothing if all records fit, or if any are pinned for waiting callers.</remarks>
     public void Bypass(ReadOnlySpan<byte> key)
     {
-        var exceedsCache = !IsWhole && CapacityRatio < 1;
-        if (exceedsCache && !KeepsAny && _known.Around(key) is { } known)
+        if (_eviction.IsUnavoidable && !KeepsAny && _known.Around(key) is { } known)
         {
             _known.Remove(known with { From = key.ToArray() });
         }
@@ -211,12 +181,10 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     /// <summary>Requests the next unknown records, if all of them fit. So data that fits is in memory soon after a start.</summary>
     public void WarmUp()
     {
-        // The estimate may be too low. After an eviction, require more capacity than at that time, or reads and evictions never stop.
-        var requiredRatio = Math.Max(1, _capacityRatioAtEviction) * 17 / 16;
-        if (!IsWhole && CapacityRatio > requiredRatio)
+        if (!IsWhole && _eviction.IsUnlikely)
         {
             var firstUnknown = _known.Around([])?.To ?? []; // The empty key is the lowest key.
-            Reads.Request(new KeyRange(firstUnknown, To: null), MaxReadBytes);
+            Reads.Request(new KeyRange(firstUnknown, To: null), PendingReads.MaxReadBytes);
         }
     }
 
@@ -228,22 +196,14 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     public bool Evict()
     {
         var isDone = _rewritten.WriteBack();
+        _writeAround.RemoveUsed();
         Leaves.FitToCache();
-        if (CachedBytes > MaxBytes || LongBytes > MaxLongBytes)
-        {
-            _capacityRatioAtEviction = CapacityRatio;
-        }
-
         if (!IsWhole || CachedBytes >= MaxBytes / 16 * 15) // Nothing is read from the disk until the cache is nearly full.
         {
             Unwritten.IndexSomeChanges();
         }
 
-        isDone &= _eviction.EvictLongValues(_recordPages.LongValues);
-        isDone &= _eviction.EvictRecords();
-        isDone &= _recordPages.Compact(MaxBytes / HarmlessHolesDivisor);
-        isDone &= _rangePages.Compact(MaxBytes / HarmlessHolesDivisor);
-        return isDone;
+        return _eviction.Run(_recordPages, _rangePages) && isDone;
     }
 
     /// <summary>Forgets all that is cached, and returns the slabs. Call it before a cache is dropped.</summary>
@@ -253,6 +213,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
         _known.Clear();
         _rangeTree.Clear();
         Leaves.Clear();
+        _writeAround.Clear();
         _pinned.Clear();
     }
 
@@ -270,28 +231,16 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     public void Fill(RecordRead read)
     {
         ArgumentNullException.ThrowIfNull(read);
-        var answer = read.Answer;
-        if (!Reads.TryRemove(read))
+        if (Reads.Complete(read, _tree, _known, _writeAround))
         {
-            throw new ArgumentException("This cache does not wait for that read.", nameof(read));
+            _pinned.Clear();
         }
-
-        read.Window?.Fill(read);
-        read.Forget();
-        if (read.Window is not null || read.Unwritten.Value is null) // A cursor's read bypasses the cache; a stale read is ignored.
-        {
-            Reads.ForgetWritten();
-            return;
-        }
-
-        read.AddToCache(answer, _tree, _known);
-        Reads.ForgetWritten();
-        _pinned.Clear();
     }
 
     /// <summary>Begins a checkpoint. It copies no records.</summary>
     public RecordCheckpoint TakeCheckpoint()
     {
+        _writeAround.RemoveUnused();
         if (_newest.Changes.Count > 0)
         {
             _frozenBytes += _newest.Bytes;
@@ -327,8 +276,13 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
             return true;
         }
 
-        RequireKnown(key);
-        return false;
+        if (!_writeAround.TryUse(key, out var fetched))
+        {
+            RequireKnown(key);
+        }
+
+        record = fetched.GetValueOrDefault();
+        return fetched.HasValue;
     }
 
     /// <inheritdoc/>
@@ -358,6 +312,13 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
             return;
         }
 
+        if (WritesAround(key))
+        {
+            _newest.Put(key, value, version, expiresAtMs);
+            EndWriteAround();
+            return;
+        }
+
         var before = BeginChange(key);
         _newest.Put(key, value, version, expiresAtMs);
         _tree.Put(key, value, version, expiresAtMs);
@@ -367,6 +328,13 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     /// <summary>As <see cref="IRecordStore.PutKept"/>, also for a shorter value that is a whole array, and not empty.</summary>
     public void PutKept(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version, long expiresAtMs)
     {
+        if (WritesAround(key))
+        {
+            _newest.PutKept(key, value, version, expiresAtMs);
+            EndWriteAround();
+            return;
+        }
+
         var before = BeginChange(key);
         _newest.PutKept(key, value, version, expiresAtMs);
         _newest.Changes[^1].ApplyTo(_tree);
@@ -384,6 +352,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
             return;
         }
 
+        _writeAround.Remove(key);
         if (TryGet(key, out var old))
         {
             Bytes += value.Length - old.Value.Length;
@@ -416,6 +385,13 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
             return false;
         }
 
+        if (WritesAround(key))
+        {
+            _newest.Remove(key);
+            EndWriteAround();
+            return true;
+        }
+
         var before = BeginChange(key);
         KnowMissing(key);
         _newest.Remove(key);
@@ -427,6 +403,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     /// <summary>Removes a record that certainly exists, with a value of this length. Its key need not be known.</summary>
     public void RemoveUnread(ReadOnlySpan<byte> key, int valueBytes)
     {
+        _writeAround.Remove(key);
         _ = _rewritten.Forget(key);
         _newest.Remove(key);
         _tree.Remove(key);
@@ -438,6 +415,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     public void Insert(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
         ArgumentOutOfRangeException.ThrowIfGreaterThan(key.Length, MaxKeyBytes, nameof(key));
+        _writeAround.Remove(key);
         _newest.Put(key, value, version, expiresAtMs);
         if (Knows(key))
         {
@@ -467,11 +445,35 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
 
     private bool KnowsWithoutRecord(ReadOnlySpan<byte> key) => key.Length > MaxKeyBytes || _known.Around(key) is not null;
 
+    private bool Fetch(ReadOnlySpan<byte> key, bool writesAround)
+    {
+        if (IsWhole || _tree.MarkUsed(key) || KnowsWithoutRecord(key))
+        {
+            return true;
+        }
+
+        Reads.Request(key, writesAround);
+        return false;
+    }
+
+    private bool WritesAround(ReadOnlySpan<byte> key) => _writeAround.Contains(key) && !Knows(key);
+
+    // Updates Count and Bytes after a change that has bypassed the tree.
+    private void EndWriteAround()
+    {
+        var change = _newest.Changes[^1];
+        _ = _rewritten.Forget(change.Key);
+        var growth = _writeAround.Apply(in change);
+        Count += growth.Count;
+        Bytes += growth.Bytes;
+    }
+
     // Prepares for a change of the tree. Returns the totals that the tree would have if its record of this key were up to date.
     private (long Count, long Bytes) BeginChange(ReadOnlySpan<byte> key)
     {
         ArgumentOutOfRangeException.ThrowIfGreaterThan(key.Length, MaxKeyBytes, nameof(key));
         RequireKnown(key);
+        _writeAround.Remove(key);
         return (_tree.Count, _tree.Bytes + _rewritten.Forget(key));
     }
 

@@ -44,6 +44,9 @@ public sealed class RecordRead
     /// </summary>
     internal RecordWindow? Window { get; init; }
 
+    /// <summary>Whether the record is only needed for a write that bypasses the cache (<see cref="WriteAround"/>).</summary>
+    internal bool WritesAround { get; set; }
+
     /// <summary>The records of the answer's range that the window does not want.</summary>
     internal ScanTotals Skipped { get; private set; }
 

@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using Flotilla.Data.Cache;
 using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Requests;

@@ -46,7 +46,8 @@ internal sealed class RecordFetcher(EntryContext entry, List<ParsedCommand> comm
             }
         }
 
-        if (entry.Position >= _loadedCommands && _store.Cache is { } cache)
+        // A cache that lacks records is searched for the keys in advance anyway, to find out which of them are on the disk.
+        if (entry.Position >= _loadedCommands && _store.Cache is { IsWhole: true } cache)
         {
             LoadIntoCpuCache(cache.Paths);
         }
@@ -66,7 +67,17 @@ internal sealed class RecordFetcher(EntryContext entry, List<ParsedCommand> comm
     {
         var from = Math.Max(_prefetchedCommands, entry.Position + 1);
         _prefetchedCommands = entry.Position + ChecksummedStore.FetchedTogether;
-        _store.Prefetch(commands.Take(from.._prefetchedCommands).SelectMany(static command => command.KeysToBegin()));
+        foreach (var command in commands.Take(from.._prefetchedCommands))
+        {
+            if (command.IsBlindWrite)
+            {
+                _ = _store.FetchForWrite(command.Command.Key.Span);
+            }
+            else
+            {
+                _store.Prefetch(command.KeysToBegin());
+            }
+        }
     }
 
     private static bool ListsDatabase(in ParsedCommand command) =>
@@ -102,6 +113,6 @@ internal sealed class RecordFetcher(EntryContext entry, List<ParsedCommand> comm
         }
 
         var key = command.Command.Key;
-        return key.IsEmpty || _store.Fetch(key.Span);
+        return key.IsEmpty || (command.IsBlindWrite ? _store.FetchForWrite(key.Span) : _store.Fetch(key.Span));
     }
 }

@@ -30,7 +30,10 @@ internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries
     private readonly Queue<(LogIndex Index, int Keys)> _unapplied = new();
 
     private readonly List<ParsedCommand> _commands = [];
-    private readonly Queue<ReadOnlyMemory<byte>> _keysToLookUp = new(); // The keys of entry _lastScanned that were not looked up yet.
+
+    /// <summary>The keys of entry <see cref="_lastScanned"/> that were not looked up yet.</summary>
+    private readonly Queue<(ReadOnlyMemory<byte> Key, bool IsBlindWrite)> _keysToLookUp = new();
+
     private LogIndex _lastScanned;
 
     /// <summary>The sum of the keys in <see cref="_unapplied"/>.</summary>
@@ -104,10 +107,11 @@ internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries
     private int LookUp(RecordCache cache, int maxKeys)
     {
         var keys = 0;
-        while (keys < maxKeys && _keysToLookUp.TryDequeue(out var key))
+        while (keys < maxKeys && _keysToLookUp.TryDequeue(out var next))
         {
             // Fetch requests a record that is not in memory, and then returns false. Such a miss keeps read-ahead on.
-            var isHit = key.IsEmpty || cache.Fetch(key.Span);
+            var key = next.Key.Span;
+            var isHit = key.IsEmpty || (next.IsBlindWrite ? cache.FetchForWrite(key) : cache.Fetch(key));
             _hitsLeft = isHit ? _hitsLeft - 1 : HitsUntilIdle;
             keys++;
         }
@@ -129,7 +133,8 @@ internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries
             // A malformed entry is reported when it is applied, if it is committed.
         }
 
-        foreach (var key in _commands.SelectMany(static command => command.KeysToBegin()).Take(maxKeys))
+        var keys = _commands.SelectMany(static command => command.KeysToBegin(), static (command, key) => (key, command.IsBlindWrite));
+        foreach (var key in keys.Take(maxKeys))
         {
             _keysToLookUp.Enqueue(key);
         }

@@ -51,6 +51,9 @@ public readonly record struct ParsedCommand
     /// <summary>Whether the command contains several commands, and so may name several records.</summary>
     public bool IsBatch => Redis is not null || Atomic is not null;
 
+    /// <summary>Whether the command replaces or removes one record unconditionally, which is no reason to cache that record.</summary>
+    public bool IsBlindWrite => Kind is CommandKind.Put or CommandKind.Delete;
+
     /// <summary>The slot to which the command is routed.</summary>
     public Slot Slot { get; }
 

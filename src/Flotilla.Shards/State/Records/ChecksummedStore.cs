@@ -83,6 +83,9 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     /// <inheritdoc/>
     public bool Fetch(ReadOnlySpan<byte> key) => Cache?.Fetch(key) ?? true;
 
+    /// <inheritdoc cref="RecordCache.FetchForWrite"/>
+    public bool FetchForWrite(ReadOnlySpan<byte> key) => Cache?.FetchForWrite(key) ?? true;
+
     /// <inheritdoc/>
     public bool Knows(ReadOnlySpan<byte> key) => store.Knows(key);
 

@@ -19,9 +19,6 @@ public interface IRecordDisk : IDiskView
     /// <summary>The free space that others need. Compactions run lazily or in parallel only with ample space beyond it.</summary>
     long ReservedBytes { get; set; }
 
-    /// <summary>The size of the input files of running compactions, which also bounds their output. Does not block.</summary>
-    long CompactingBytes { get; }
-
     /// <summary>How many files are waiting for compaction. Each commit adds at least one, which makes reads slower.</summary>
     CompactionBacklog Backlog { get; }
 
@@ -30,6 +27,9 @@ public interface IRecordDisk : IDiskView
 
     /// <summary>The size of the store's files, including unfinished compaction output, so it changes while compactions progress.</summary>
     long MeasureFiles();
+
+    /// <summary>The temporary space that compactions take now: their unfinished output, and their input until it is deleted.</summary>
+    long MeasureCompacting();
 
     /// <summary>The size of the files divided by that of their keys and values, and at most 1. May read a part of each file.</summary>
     double MeasureCompression();

@@ -88,9 +88,6 @@ public sealed partial class RocksDisk : IRecordDisk
     public long ReservedBytes { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
     /// <inheritdoc/>
-    public long CompactingBytes => _compactionGuard.InputBytes;
-
-    /// <inheritdoc/>
     public CompactionBacklog Backlog
     {
         get
@@ -115,6 +112,21 @@ public sealed partial class RocksDisk : IRecordDisk
     /// <inheritdoc/>
     public long MeasureFiles() =>
         new DirectoryInfo(_folder).EnumerateFiles("*.sst").Where(static file => file.Exists).Sum(static file => file.Length);
+
+    /// <inheritdoc/>
+    public long MeasureCompacting()
+    {
+        var inputBytes = _compactionGuard.InputBytes;
+        if (inputBytes == 0)
+        {
+            return 0;
+        }
+
+        // The input bounds the output. Any further files that are not live belong to a commit, or are kept by a long read.
+        var liveBytes = Property("rocksdb.live-sst-files-size");
+        var fileBytes = MeasureFiles();
+        return Math.Clamp(fileBytes - Math.Min(liveBytes, Property("rocksdb.live-sst-files-size")), 0, inputBytes);
+    }
 
     /// <inheritdoc/>
     public double MeasureCompression()

@@ -80,7 +80,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
             MeasureTotal = state.TotalBytes,
             MeasureUnwritten = () => Host!.Replicas.Sum(static hosted => hosted.Cache.UnwrittenBytes),
             MeasureRecords = () => state.Records.Disk.Bytes,
-            MeasureCompacting = () => state.Records.Disk.CompactingBytes,
+            MeasureCompacting = state.Records.Disk.MeasureCompacting,
             Tell = isLow => cluster.SetAvoidsLeadership(AvoidanceReason.HasNoSpace, isLow),
         };
         var upkeep = new LogUpkeep(

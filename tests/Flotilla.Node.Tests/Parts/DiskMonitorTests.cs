@@ -5,7 +5,7 @@ using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Flotilla.Node.Tests.Parts;
 
-/// <summary>The disk is checked once a second, and every 100 ms while it has less than twice the reserve of 100 bytes.</summary>
+/// <summary>The disk has a reserve of 100 bytes. It has so little space that it is checked every 100 ms.</summary>
 public sealed class DiskMonitorTests
 {
     private readonly ClusterLog _log = new();
@@ -43,7 +43,7 @@ public sealed class DiskMonitorTests
         var checks = 0;
         await using var monitor = NewMonitor(() => ++checks == 1 ? 1000 : throw new InvalidOperationException("what the disk said"));
         Start(monitor);
-        await Claim.WithinAsync(1.01, () => _failures.Count > 0, "the failure is told");
+        await Claim.WithinAsync(0.11, () => _failures.Count > 0, "the failure is told");
         Assert.Contains("what the disk said", Assert.IsType<NodeFailedException>(_failures.Single()).Message, StringComparison.Ordinal);
         await Claim.PassAsync(3);
         Assert.Equal(2, checks);
@@ -101,6 +101,24 @@ public sealed class DiskMonitorTests
         Assert.Equal([2005, 2008, 2009, 2006], _log.Lines.Select(l => l.Id.Id));
     }
 
+    [SimulatedFact, Trait("Hazard", "16")]
+    public async Task A_compaction_may_use_its_reserve_but_new_records_may_not()
+    {
+        // The reserve is 100 bytes for the log, and as much as the records take for their compaction.
+        var (free, records, compacting) = (410L, 300L, 0L);
+        await using var monitor = new DiskMonitor(new NodeId("n1"), () => free, reserve: 100, NullLogger.Instance)
+        {
+            MeasureRecords = () => records,
+            MeasureCompacting = () => compacting,
+        };
+        Start(monitor);
+
+        (free, compacting) = (210, 200);
+        await Claim.ThroughoutAsync(1, () => !monitor.IsLow, "the compaction leaves the disk as it was");
+        (free, records) = (200, 310);
+        await Claim.WithinAsync(0.11, () => monitor.IsLow, "the rest of the compaction's reserve is kept");
+    }
+
     [SimulatedFact]
     public async Task Without_its_data_directory_a_node_takes_nothing_until_it_is_back()
     {
@@ -109,11 +127,11 @@ public sealed class DiskMonitorTests
         Start(monitor);
         Assert.False(monitor.IsLow);
         isThere = false;
-        await Claim.WithinAsync(1.01, () => monitor.IsFull, "the directory is missed");
+        await Claim.WithinAsync(0.11, () => monitor.IsFull, "the directory is missed");
         Assert.Contains("the data directory of node n1 was deleted or replaced", monitor.Refusal, StringComparison.Ordinal);
         Assert.Equal([2022], _log.Lines.Select(l => l.Id.Id));
         isThere = true;
-        await Claim.WithinAsync(1.01, () => !monitor.IsLow && !monitor.IsFull, "it is back");
+        await Claim.WithinAsync(0.11, () => !monitor.IsLow && !monitor.IsFull, "it is back");
     }
 
     private DiskMonitor NewMonitor(Func<long> freeBytes, Func<bool>? isInPlace = null) =>

@@ -283,6 +283,18 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
     }
 
     [Fact]
+    [Trait("Hazard", "16")]
+    public void A_compaction_whose_input_is_deleted_takes_no_temporary_space()
+    {
+        _ = Prepare(Folder);
+        using var disk = Open();
+
+        disk.Compact([], [], CancellationToken.None);
+
+        Assert.Equal(0, disk.MeasureCompacting());
+    }
+
+    [Fact]
     [Trait("Hazard", "5")]
     public void A_failed_compaction_prevents_neither_later_commits_nor_later_compactions()
     {

@@ -51,9 +51,6 @@ public sealed class SimulatedRecordDisk : IRecordDisk
     public long ReservedBytes { get; set; }
 
     /// <inheritdoc/>
-    public long CompactingBytes { get; set; }
-
-    /// <inheritdoc/>
     public CompactionBacklog Backlog { get; set; }
 
     /// <inheritdoc/>
@@ -64,6 +61,9 @@ public sealed class SimulatedRecordDisk : IRecordDisk
 
     /// <inheritdoc/>
     public long MeasureFiles() => CompactionsHang ? Bytes : Bytes + ++_mergedBytes;
+
+    /// <inheritdoc/>
+    public long MeasureCompacting() => 0;
 
     /// <inheritdoc/>
     public double MeasureCompression() => Compression;

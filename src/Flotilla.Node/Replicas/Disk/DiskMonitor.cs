@@ -33,6 +33,9 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
     private const int PeriodMs = 1000;
     private const int PeriodWithLittleSpaceMs = 100;
 
+    /// <summary>Writes can use up this much space between two slow checks, however small the reserve is.</summary>
+    private const long LittleSpaceBytes = 256 << 20;
+
     private Action? _handOver;
     private Action? _prepareSpare;
     private Func<bool>? _logIsHalfWritten;
@@ -61,7 +64,7 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
     /// <summary>Returns about the size of the changes that wait for a checkpoint.</summary>
     public Func<long> MeasureUnwritten { get; init; } = static () => 0;
 
-    /// <summary>Returns an upper bound for the bytes that the running compactions write.</summary>
+    /// <summary>Returns the temporary space that the running compactions take now.</summary>
     public Func<long> MeasureCompacting { get; init; } = static () => 0;
 
     /// <summary>The space available to the records and their compactions together. It does not depend on the amount of garbage.</summary>
@@ -133,7 +136,7 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
     {
         get
         {
-            // A running compaction may use the space that is reserved for compactions, so its bytes are subtracted.
+            // What a running compaction has taken so far comes out of the space that is reserved for compactions. The rest stays reserved.
             var largestCompactionBytes = Math.Min(RecordBytes + _unwrittenBytes, IRecordDisk.CompactionBytes);
             return reserve + _unwrittenBytes + Math.Max(0, largestCompactionBytes - _compactingBytes);
         }
@@ -179,7 +182,7 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
             return new(TimeSpan.Zero);
         }
 
-        var hasLittleSpace = _logCannotGrow || UsableSpace < reserve;
+        var hasLittleSpace = _logCannotGrow || UsableSpace < Math.Max(reserve, LittleSpaceBytes);
         return new(TimeSpan.FromMilliseconds(hasLittleSpace ? PeriodWithLittleSpaceMs : PeriodMs));
     }
 
@@ -273,19 +276,19 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
 
     private void Measure()
     {
-        // A compaction may begin or end during the other measurements, so its bytes are read both before and after them.
-        var compactingBefore = MeasureCompacting();
         Obstacles.Try("reading the free disk space", () =>
         {
+            // A compaction may advance or end while the free space is read, so its bytes are read both before and after that.
+            var compactingBefore = MeasureCompacting();
             FreeBytes = freeBytes();
             _totalBytes = MeasureTotal();
+            _compactingBytes = Math.Max(compactingBefore, MeasureCompacting());
         });
         RecordBytes = MeasureRecords();
         _unwrittenBytes = MeasureUnwritten();
-        _compactingBytes = Math.Max(compactingBefore, MeasureCompacting());
 
-        // A running compaction temporarily takes between 0 and _compactingBytes of the free space, and how much is unknown. So the true
-        // RecordSpace lies in a range, and the last value is kept as long as it is within that range.
+        // Compactions had taken at most _compactingBytes when the free space was read. So the true RecordSpace lies in a range, and the
+        // last value is kept as long as it is within that range.
         var leastRecordSpace = BoundedFreeBytes + RecordBytes - reserve;
         RecordSpace = Math.Clamp(RecordSpace, leastRecordSpace, leastRecordSpace + _compactingBytes);
     }

@@ -181,6 +181,8 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
 
     MemoryLevels ILoopHost.Memory => Memory.Levels;
 
+    bool ILoopHost.HasSpareMemory => Memory.HasSpare;
+
     PeerClocks ILoopHost.Clocks => Clock.Peers;
 
     long ILoopHost.MaxBatchBytes => Memory.SmallestBudget / 4;

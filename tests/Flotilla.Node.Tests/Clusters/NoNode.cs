@@ -37,6 +37,8 @@ internal sealed class NoNode : ILoopHost
 
     public MemoryLevels Memory => MemoryLevels.None;
 
+    public bool HasSpareMemory => false;
+
     public PeerClocks Clocks => PeerClocks.None;
 
     public bool HasWillingVoter(ShardId shard) => false;

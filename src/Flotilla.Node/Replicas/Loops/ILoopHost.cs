@@ -29,6 +29,9 @@ internal interface ILoopHost
     /// <summary>The living nodes without memory for more records.</summary>
     MemoryLevels Memory { get; }
 
+    /// <summary>Whether this node has so much unused memory that checkpoints may be larger than usual.</summary>
+    bool HasSpareMemory { get; }
+
     /// <inheritdoc cref="ClusterClock.Peers"/>
     PeerClocks Clocks { get; }
 

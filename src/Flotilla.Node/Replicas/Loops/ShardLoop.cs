@@ -448,6 +448,7 @@ internal sealed class ShardLoop : ILoopWork
         }
 
         _unwritten.DiskBytes = _services.Records.MaxCheckpointBytes;
+        _unwritten.HasSpareMemory = _services.Host.HasSpareMemory;
         _unwritten.Throttle(_services.Records.Writer.WaitedForCompactionsMs);
         if (_unwritten.AreDue)
         {

@@ -22,6 +22,9 @@ internal sealed class MemoryMonitor : PeriodicTask
     /// <summary>If any node uses this much of its budget, the checks become more frequent.</summary>
     private const int FrequentChecksPercent = 50;
 
+    /// <summary>A node with a smaller budget needs all its unused heap for garbage and buffers.</summary>
+    private const long LeastBudgetWithSpare = 192 << 20;
+
     /// <summary>What a peer without usable disk space reports, because 0 means "unknown" on the wire.</summary>
     private const long ReportOfNoDiskSpace = 1;
 
@@ -66,6 +69,9 @@ internal sealed class MemoryMonitor : PeriodicTask
 
     /// <summary>The living nodes whose memory is full, possibly including this one. Any thread.</summary>
     public MemoryLevels Levels => _levels;
+
+    /// <summary>Whether this node is not a small one, and uses less than half of its budget. Any thread.</summary>
+    public bool HasSpare => _budget >= LeastBudgetWithSpare && _percent < 50;
 
     /// <summary>The bytes in use, and their limit. Any thread.</summary>
     public MemoryStatus Status => _status;

@@ -31,10 +31,10 @@ internal static class CollectionScenarios
             Setup = Setup.Fresh($"{Database} --memory 128MiB"),
             Options = "--nodes 1 --clients 50 --pipeline 8 --records 1310720 --value-bytes 1024 --rounds 1",
         },
-        new("bullmq", "BullMQ on new servers, three times; needs node, with bullmq and ioredis in NODE_PATH", BullMqAsync)
+        new("bullmq", "BullMQ's jobs, the first round on new servers; needs node, with bullmq and ioredis in NODE_PATH", BullMqAsync)
         {
-            Setup = Setup.Fresh($"{Database} --shards 1"),
-            Options = "--records 20000 --rounds 1",
+            Setup = new Setup($"{Database} --shards 1"),
+            Options = "--records 20000 --rounds 7",
             Peers = [Peers.Redis],
         },
     ];
@@ -102,12 +102,11 @@ internal static class CollectionScenarios
     private static async Task BullMqAsync(Trial trial)
     {
         var leader = await trial.Cluster.LeaderAsync();
-        for (var run = 1; run <= 3; run++)
-        {
-            trial.Report($"run {run}", new Figure("jobs a second", await JobsPerSecondAsync(trial, leader)));
-            using var connection = trial.Cluster.Connect(leader);
-            connection.Call("FLUSHALL");
-        }
+        var roles = await RoleUse.BeginAsync(trial.Cluster);
+        var rate = new Figure(Figure.Rate, await JobsPerSecondAsync(trial, leader));
+        trial.Report("", [rate, .. await roles.EndAsync(trial.Records)]);
+        using var connection = trial.Cluster.Connect(leader);
+        connection.Call("FLUSHALL");
     }
 
     private static async Task<double> JobsPerSecondAsync(Trial trial, Server leader)

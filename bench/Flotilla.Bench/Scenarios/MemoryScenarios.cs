@@ -28,6 +28,11 @@ internal static class MemoryScenarios
         DiskWrites("disk-random", "time, bytes written and disk space for incompressible values", static trial => trial.RandomValue),
         DiskWrites("disk-json", "as disk-random, but with JSON documents", static trial => trial.JsonValue),
         DiskWrites("disk-ordered", "as disk-random, but writes in key order", static trial => trial.RandomValue, isScattered: false),
+        new("disk-restore", "a backup of one node with incompressible values, and its restore into an empty one", RestoreAsync)
+        {
+            Setup = Setup.Fresh("--memory 512MiB"),
+            Options = "--nodes 1 --clients 50 --records 2000000 --value-bytes 1024 --rounds 1",
+        },
         new("large-cluster", "a new replica, a backup and a new shard under clients, then a restore; 25 GB of disk", LargeClusterAsync)
         {
             Setup = Setup.Fresh("--memory 256MiB"),
@@ -101,12 +106,26 @@ internal static class MemoryScenarios
 
     private static Commands Writes(Trial trial, string value) => Commands.ForEach($"SET {Key} {value}", trial.Records);
 
+    private static string HotGet(Trial trial) => $"GET big:<{Math.Max(1, trial.Records / 100)}>00";
+
+    private static string AnyGet(Trial trial) => $"GET big:00<{trial.Records}>";
+
+    private static async Task GetsAsync(Trial trial, string step, string command)
+    {
+        var gets = new Commands(command, trial.Clients);
+        await trial.MeasureAsync(gets); // Fills the cache.
+        trial.Report(step, await trial.MeasureAsync(gets));
+    }
+
+    /// <summary>Without the keys that have probed the nodes at their start, rising keys are the highest ones.</summary>
+    private static Task DeleteProbesAsync(NodeCluster nodes) => Task.WhenAll("abcdef".Select(key => nodes.RunAsync("del", $"probe-{key}")));
+
     private static async Task DiskWritesAsync(Trial trial, Commands writes)
     {
-        // Without the keys that have probed the node at its start, rising keys are the highest ones.
-        await Task.WhenAll("abcdef".Select(key => trial.Nodes.RunAsync("del", $"probe-{key}")));
+        await DeleteProbesAsync(trial.Nodes);
         await WriteAndSettleAsync(trial, "load", writes);
-        trial.Report("GET of any record", await trial.MeasureAsync(new Commands($"GET big:00<{trial.Records}>", trial.Clients)));
+        await GetsAsync(trial, "GET of a hot hundredth", HotGet(trial));
+        await GetsAsync(trial, "GET of any record", AnyGet(trial));
         await WriteAndSettleAsync(trial, "overwrite", writes);
     }
 
@@ -136,19 +155,19 @@ internal static class MemoryScenarios
     private static async Task LargeNodeAsync(Trial trial, Commands writes)
     {
         var hundredth = Math.Max(1, trial.Records / 100);
-        var hot = $"GET big:<{hundredth}>00";
-        var any = $"GET big:00<{trial.Records}>";
+        var hot = HotGet(trial);
+        var any = AnyGet(trial);
         await trial.SendAllAsync(writes with { Count = hundredth });
-        await GetsAsync("GET, all in memory", $"GET big:00<{hundredth}>");
+        await GetsAsync(trial, "GET, all in memory", $"GET big:00<{hundredth}>");
         await trial.TimeAsync("load", () => trial.SendAllAsync(writes));
         await trial.TimeAsync("read back", () => ReadBackAsync(trial, trial.Nodes));
-        await GetsAsync("GET of a hot hundredth", hot);
+        await GetsAsync(trial, "GET of a hot hundredth", hot);
         using (var coldReaders = await RespLoad.OpenAsync(trial.Cluster, new Commands(any, Clients: 4)))
         {
-            await Trial.WhileAsync(coldReaders.RunAsync, () => GetsAsync("the same beside 4 cold readers", hot));
+            await Trial.WhileAsync(coldReaders.RunAsync, () => GetsAsync(trial, "the same beside 4 cold readers", hot));
         }
 
-        await GetsAsync("GET of any record", any);
+        await GetsAsync(trial, "GET of any record", any);
 
         var node = trial.Nodes.Servers[0];
         await trial.Nodes.RunAsync("snapshot"); // Flushes all records to the files on disk.
@@ -164,13 +183,6 @@ internal static class MemoryScenarios
 
         await trial.TimeAsync("delete", () => trial.SendAllAsync(writes with { Template = $"DEL {Key}" }));
         await trial.TimeAsync("rest", () => Task.Delay(6 * trial.Duration));
-
-        async Task GetsAsync(string step, string command)
-        {
-            var gets = new Commands(command, trial.Clients);
-            await trial.MeasureAsync(gets); // Fills the cache.
-            trial.Report(step, await trial.MeasureAsync(gets));
-        }
     }
 
     private static async Task LargeClusterAsync(Trial trial)
@@ -193,10 +205,25 @@ internal static class MemoryScenarios
         await ChangeScenarios.DuringAsync(trial, clients, "a new shard", () => Task.WhenAny(growth, Task.Delay(4 * trial.Duration)));
         await trial.TimeAsync("its other slots, without clients", () => growth);
         await trial.TimeAsync("read back", () => ReadBackAsync(trial, nodes));
+        await RestoreIntoNewNodesAsync(trial, folder);
+    }
 
+    private static async Task RestoreAsync(Trial trial)
+    {
+        var folder = trial.Nodes.Workspace.NewFolder();
+        await trial.SendAllAsync(Writes(trial, trial.RandomValue));
+        await trial.TimeAsync("backup", () => trial.Nodes.RunAsync("backup", $"{folder}/backup"));
+        await RestoreIntoNewNodesAsync(trial, folder);
+    }
+
+    /// <summary>Stops the nodes, restores the backup in a folder into as many new ones, and checks the records.</summary>
+    private static async Task RestoreIntoNewNodesAsync(Trial trial, string folder)
+    {
+        var nodes = trial.Nodes;
         using var empty = new NodeCluster(nodes.Workspace, nodes.Build, nodes.Servers.Count, nodes.Settings);
         nodes.Dispose();
         await empty.StartAsync();
+        await DeleteProbesAsync(empty);
         var clock = Stopwatch.StartNew();
         await empty.RunAsync("restore", "--force", $"{folder}/backup");
         trial.Report("restore", new Figure("s", clock.Elapsed.TotalSeconds));

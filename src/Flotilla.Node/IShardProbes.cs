@@ -1,3 +1,4 @@
+using Flotilla.Machines.Sockets;
 using Flotilla.Raft;
 using Flotilla.Shards.State.Records;
 using Flotilla.Topology;
@@ -18,6 +19,9 @@ public interface IShardProbes
 
     /// <summary>The format level and the replication of a slot's shard, as far as this node knows.</summary>
     ShardCapabilities CapabilitiesOf(Slot slot);
+
+    /// <summary>The event loop that steps this node's replica of a slot's shard; null if the node has no such replica.</summary>
+    EventLoop? LoopOf(Slot slot);
 
     /// <summary>Begins reads at the local replicas; null while a shard does not answer. The caller must check permissions.</summary>
     ILocalReads? BeginReads();

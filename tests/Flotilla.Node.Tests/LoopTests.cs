@@ -1,4 +1,5 @@
 using Flotilla.Node.Tests.Clusters;
+using Flotilla.Testing;
 using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Node.Tests;
@@ -83,6 +84,38 @@ public sealed class LoopTests
         await cluster[1].StopAsync();
         await writers.CheckAsync(cluster[0].Gateway);
         await cluster[0].Gateway.WriteKeysAsync(30, "with its vote");
+    }
+
+    [SimulatedFact]
+    public async Task Redis_connections_that_move_between_loops_keep_their_pipelines_transactions_and_blocking_commands()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 4, change: static options => options with { Loops = 2 });
+        await Claim.WithinAsync(2, () => cluster[0].Gateway.Status.HasRedisDatabases, "the cluster has databases");
+        using var worker = await cluster.RedisToAsync(0);
+        using var producer = await cluster.RedisToAsync(0);
+
+        // The databases are on both loops. The number of PINGs varies, so that the moves fall between different requests.
+        for (var database = 1; database < 16; database++)
+        {
+            foreach (var client in (RedisConnection[])[worker, producer])
+            {
+                Assert.Equal("+OK", await client.CallAsync("SELECT", $"{database}"));
+                for (var i = 0; i < database % 4; i++)
+                {
+                    Assert.Equal("+PONG", await client.CallAsync("PING"));
+                }
+            }
+
+            await worker.WriteAsync("INCR n\r\nBLPOP jobs 0\r\nINCR");
+            Assert.Equal(":1", await worker.ReadAsync());
+            Assert.Equal("+OK", await producer.CallAsync("MULTI"));
+            Assert.Equal("+QUEUED", await producer.CallAsync("RPUSH", "jobs", "a"));
+            Assert.Equal("*[:1]", await producer.CallAsync("EXEC"));
+            Assert.Equal("*[$jobs $a]", await worker.ReadAsync());
+            await worker.WriteAsync(" n\r\n");
+            Assert.Equal(":2", await worker.ReadAsync());
+            Assert.Equal("$2", await producer.CallAsync("GET", "n"));
+        }
     }
 
     private static async Task WriteAsync(WholeNode node, int times)

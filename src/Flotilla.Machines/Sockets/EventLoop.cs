@@ -42,6 +42,9 @@ public abstract class EventLoop : IDisposable
     /// <summary>The loop whose thread this is, or null.</summary>
     public static EventLoop? Current => _current;
 
+    /// <summary>The loop's position in its <see cref="EventLoops"/>, starting at 0.</summary>
+    public int Number { get; internal set; }
+
     /// <summary>What the loop steps in each pass; null for nothing. Only for the loop's thread: see <see cref="Post"/>.</summary>
     public ILoopWork? Work { get; set; }
 
@@ -82,7 +85,7 @@ public abstract class EventLoop : IDisposable
     /// it.</exception>
     public LoopSocket Add(TcpSocket socket, bool isUrgent = false)
     {
-        var added = new LoopSocket(this, socket, Interlocked.Increment(ref _lastSocketNumber), isUrgent);
+        var added = new LoopSocket(this, socket, NextSocketNumber(), isUrgent);
         Watch(socket, added);
         return added;
     }
@@ -159,6 +162,10 @@ public abstract class EventLoop : IDisposable
         }
     }
 
+    internal long NextSocketNumber() => Interlocked.Increment(ref _lastSocketNumber);
+
+    internal void Adopt(TcpSocket socket, LoopSocket reader) => Watch(socket, reader);
+
     internal void Remove(TcpSocket socket, LoopSocket reader)
     {
         lock (_gate)
@@ -170,7 +177,7 @@ public abstract class EventLoop : IDisposable
         }
     }
 
-    /// <summary>From now on, calls <see cref="LoopSocket.Notice"/> whenever the socket's state changes.</summary>
+    /// <summary>From now on, calls <see cref="LoopSocket.Notice"/> for the socket's present state, and for each change.</summary>
     protected abstract void Watch(TcpSocket socket, LoopSocket reader);
 
     /// <summary>Undoes <see cref="Watch"/>. Does nothing if the socket is no longer monitored.</summary>

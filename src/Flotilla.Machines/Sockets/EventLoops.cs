@@ -4,7 +4,7 @@ namespace Flotilla.Machines.Sockets;
 /// <param name="count">The number of loops.</param>
 public sealed class EventLoops(int count) : IDisposable
 {
-    private readonly EventLoop[] _loops = Machine.Current.StartLoops(count);
+    private readonly EventLoop[] _loops = Start(count);
     private uint _last = uint.MaxValue; // The first increment wraps around to loop 0.
 
     /// <summary>
@@ -20,4 +20,15 @@ public sealed class EventLoops(int count) : IDisposable
 
     /// <summary>Ends the loops. Close their sockets before.</summary>
     public void Dispose() => Array.ForEach(_loops, static loop => loop.Dispose());
+
+    private static EventLoop[] Start(int count)
+    {
+        var loops = Machine.Current.StartLoops(count);
+        for (var number = 0; number < loops.Length; number++)
+        {
+            loops[number].Number = number;
+        }
+
+        return loops;
+    }
 }

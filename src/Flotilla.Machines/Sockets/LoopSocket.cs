@@ -1,3 +1,4 @@
+using System.ComponentModel;
 using System.Net.Sockets;
 using System.Runtime.CompilerServices;
 using System.Threading.Tasks.Sources;
@@ -23,11 +24,11 @@ public sealed class LoopSocket : ConnectionStream
     /// <summary>A client whose last read was no longer than this is <i>light</i>, and gets its turn before the other clients.</summary>
     private const int MaxLightReadBytes = 512;
 
-    private readonly EventLoop _loop;
     private readonly TcpSocket _socket;
     private readonly bool _isUrgent;
     private readonly Signal _readable;
     private readonly Signal _writable;
+    private volatile EventLoop _loop;
     private int _bytesLeftInTurn; // While this is positive, the reader may read. Otherwise it waits for its next turn.
     private bool _isLight;
     private volatile bool _hasEnded; // No event will follow, so reads must not wait for one.
@@ -44,7 +45,10 @@ public sealed class LoopSocket : ConnectionStream
     }
 
     /// <summary>The socket's number on its loop, starting at 1.</summary>
-    public long Number { get; }
+    public long Number { get; private set; }
+
+    /// <summary>The loop that serves the socket.</summary>
+    public EventLoop Loop => _loop;
 
     /// <summary>If true, waiting tasks continue on the thread pool instead of the loop. Set during a slow TLS handshake.</summary>
     public bool IsAside { get; set; }
@@ -120,6 +124,27 @@ public sealed class LoopSocket : ConnectionStream
 
     /// <summary>After <see cref="Send"/> has returned 0: waits until it is worth another try. The result is 0.</summary>
     public ValueTask<int> WaitForSpaceAsync() => new(_writable, 0);
+
+    /// <summary>
+    /// Gives the socket to another loop, on which its tasks continue after their next wait. No event is lost, because a loop first reports
+    /// the present state of a new socket. No read, write, <see cref="Reset"/> or disposal may be in progress.
+    /// </summary>
+    /// <exception cref="IOException">The other loop can't monitor the socket, so the connection is unusable.</exception>
+    public void MoveTo(EventLoop loop)
+    {
+        ArgumentNullException.ThrowIfNull(loop);
+        _loop.Remove(_socket, this);
+        _loop = loop;
+        Number = loop.NextSocketNumber();
+        try
+        {
+            loop.Adopt(_socket, this);
+        }
+        catch (Exception e) when (e is Win32Exception or ObjectDisposedException)
+        {
+            throw new IOException("The connection could not move to another event loop.", e);
+        }
+    }
 
     /// <summary>From now on reads return what has arrived, and then the end. Any thread.</summary>
     public void EndReading()

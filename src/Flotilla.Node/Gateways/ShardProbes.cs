@@ -1,4 +1,5 @@
 using Flotilla.Calls;
+using Flotilla.Machines.Sockets;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Network;
 using Flotilla.Node.Replicas.Loops;
@@ -63,6 +64,9 @@ internal sealed class ShardProbes : IShardProbes
         var usesRegisters = route.Facts is { IsOpen: true } or { Mode: ShardMode.Quorum or ShardMode.Async };
         return new ShardCapabilities(route.Members.Level, usesRegisters ? ShardReplication.Registers : ShardReplication.Log);
     }
+
+    /// <inheritdoc/>
+    public EventLoop? LoopOf(Slot slot) => _cluster.Table.Of(slot)?.Hosted?.Loop.EventLoop;
 
     /// <inheritdoc/>
     public ILocalReads? BeginReads() => Outages.Any ? null : Reads.Begin();

@@ -32,7 +32,6 @@ public sealed partial class RedisServer : IAsyncDisposable
     private readonly BulkPlaces _bulkPlaces;
     private readonly ILogger _log;
     private readonly TlsConnections? _tls;
-    private readonly EventLoops _loops;
     private readonly List<(Acceptor Acceptor, Task Accepting)> _listeners = [];
     private readonly ConcurrentDictionary<long, (LoopSocket Socket, Task Ended)> _openSockets = new();
     private readonly Lazy<long> _firstTicket = new(static () => (long)Machine.Current.UniqueNumber() << 32);
@@ -65,7 +64,7 @@ public sealed partial class RedisServer : IAsyncDisposable
         SubscriptionMemory = dataServer?.SubscriptionMemory ?? new SubscriptionMemory(options.SubscriptionBytes);
         Metrics.AddSubscriptions(() => SubscriptionMemory.Held, SubscriptionMemory.MaxBytes);
         _tls = options.Credentials is { } credentials ? new TlsConnections(credentials, protocol: null, _log) : null;
-        _loops = options.Loops ?? Machine.Current.SharedLoops;
+        Loops = new ConnectionLoops(options.Loops ?? Machine.Current.SharedLoops);
         Sentinel = dataServer is null ? null : new Sentinel(this, dataServer);
     }
 
@@ -106,6 +105,9 @@ public sealed partial class RedisServer : IAsyncDisposable
     internal long Accepted => Volatile.Read(ref _lastId);
 
     internal RedisServerOptions Options { get; }
+
+    /// <summary>The event loops that serve the connections.</summary>
+    internal ConnectionLoops Loops { get; }
 
     internal KnownScripts Scripts { get; }
 
@@ -304,7 +306,7 @@ public sealed partial class RedisServer : IAsyncDisposable
     {
         var id = Interlocked.Increment(ref _lastId);
         var ends = new ClientEnds(id, accepted.Remote, accepted.Local, IsCluster: flag == ClusterFlag, IsReplica: flag == ReplicaFlag);
-        return ServeAsync(_loops.Next().Add(accepted), ends);
+        return ServeAsync(Loops.Add(accepted), ends);
     }
 
     private async Task ServeAsync(LoopSocket socket, ClientEnds ends)
@@ -341,6 +343,7 @@ public sealed partial class RedisServer : IAsyncDisposable
             _ = Clients.TryRemove(ends.Id, out _);
             await Machine.Current.CancelAsync(connectionClosed);
             await socket.DisposeAsync();
+            Loops.Remove(socket);
             _ = _openSockets.TryRemove(ends.Id, out _);
             ended.SetResult();
         }

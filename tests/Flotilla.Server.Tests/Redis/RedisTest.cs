@@ -1,5 +1,6 @@
 using System.Text;
 using Flotilla.Contracts;
+using Flotilla.Machines.Sockets;
 using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Server.Redis;
@@ -29,6 +30,7 @@ public abstract class RedisTest : IAsyncDisposable
     {
         _clients.ForEach(static client => client.Dispose());
         await Server.DisposeAsync();
+        Server.Options.Loops?.Dispose();
         GC.SuppressFinalize(this);
     }
 
@@ -74,9 +76,13 @@ public abstract class RedisTest : IAsyncDisposable
 
         public ShardCapabilities Capabilities { get; set; } = ShardCapabilities.Minimal;
 
+        public Dictionary<Slot, EventLoop> Loops { get; } = [];
+
         public bool TakesClients(Flotilla.Raft.NodeId node) => true;
 
         public ShardCapabilities CapabilitiesOf(Slot slot) => Capabilities;
+
+        public EventLoop? LoopOf(Slot slot) => Loops.GetValueOrDefault(slot);
 
         public ILocalReads? BeginReads() => null;
 

@@ -102,6 +102,36 @@ public abstract class EventLoopTests(string? poller) : IAsyncDisposable
     }
 
     [Fact]
+    public async Task A_socket_that_moves_between_loops_misses_neither_bytes_nor_their_end()
+    {
+        using var other = PollingLoop.Start(1, poller)[0];
+        var (server, client) = Connect();
+        var sent = new byte[2000];
+        new Random(1).NextBytes(sent);
+        var reading = Task.Run(ReadAllAsync, Cancel);
+        foreach (var part in sent.Chunk(3))
+        {
+            _ = await client.SendAsync(part, Cancel);
+        }
+
+        client.Shutdown(SocketShutdown.Send);
+        Assert.Equal(sent, await reading.WaitAsync(Timeout, Cancel));
+
+        // Bytes arrive before, during and after the moves.
+        async Task<byte[]> ReadAllAsync()
+        {
+            var (received, buffer) = (new List<byte>(), new byte[5]);
+            for (int count; (count = await server.ReadAsync(buffer, Cancel)) > 0;)
+            {
+                received.AddRange(buffer[..count]);
+                server.MoveTo(server.Loop == Loop ? other : Loop);
+            }
+
+            return [.. received];
+        }
+    }
+
+    [Fact]
     public async Task An_abort_ends_a_read_and_a_write_that_wait()
     {
         var (server, _) = Connect();

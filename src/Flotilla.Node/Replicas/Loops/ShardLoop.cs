@@ -69,6 +69,9 @@ internal sealed class ShardLoop : ILoopWork
     /// <summary>The waiting inputs.</summary>
     public Inbox Inbox => _inbox;
 
+    /// <summary>The event loop in whose passes the replicas are stepped.</summary>
+    public EventLoop EventLoop => _loop;
+
     /// <summary>The time of all passes so far, in milliseconds. Any thread.</summary>
     public double WorkedMs => _loop.Worked.TotalMilliseconds;
 

@@ -56,6 +56,9 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     private bool _hasUnread; // Bytes have arrived that ReceiveAsync has not reported yet.
     private bool _hasEnded;
 
+    /// <summary>The connection, below TLS.</summary>
+    public LoopSocket Socket => socket;
+
     /// <summary>The commands that have arrived.</summary>
     public RespReader Commands { get; } = new(RespLimits.Unauthenticated);
 

@@ -29,6 +29,7 @@ internal sealed class CommandLoop(RedisClient client)
     private readonly Transaction _transaction = client.Transaction;
     private readonly ClientTracking _tracking = client.Tracking;
     private readonly PipelineDriver _pipeline = new(client);
+    private readonly LoopAffinity _affinity = new(client);
     private string? _fatalError; // An error that closes the connection, after the replies to earlier commands.
 
     private bool LacksTls => !_state.Security.IsTls && _server.Options.Credentials is { AlsoPlain: false };
@@ -107,6 +108,7 @@ internal sealed class CommandLoop(RedisClient client)
 
                 await _replies.FlushAsync();
                 _stream.Release();
+                _affinity.EndRequest();
             }
             finally
             {

@@ -73,6 +73,9 @@ internal sealed record RunSettings(
     /// <summary>The history of events is short, watched values are long, and bursts of other values push them out of it.</summary>
     public bool HasBursts { get; init; }
 
+    /// <summary>Each node has two to four event loops.</summary>
+    public bool HasSeveralLoops { get; init; }
+
     /// <summary>Which wall clocks jump far; null for none.</summary>
     public Clocks.ClockJump? ClockJump { get; init; }
 

@@ -64,6 +64,9 @@ public sealed class WholeRun
     /// <summary>From this one on, the caching clients meet disasters and the faults of other kinds of runs in turn.</summary>
     public const ulong FirstCachingDisasterSeed = 17_500_001;
 
+    /// <summary>A million seeds from this one on give each node several event loops, in other kinds of runs in turn.</summary>
+    public const ulong FirstLoopSeed = 18_000_001;
+
     private const double FaultSeconds = 15;
 
     private readonly SortedDictionary<string, int> _counts = new(StringComparer.Ordinal);
@@ -182,8 +185,11 @@ public sealed class WholeRun
     }
 
     /// <summary>Gives a new node the flags of this run, and its host the memory.</summary>
-    internal NodeOptions Configure(NodeOptions options) =>
-        Settings.HasSmallNodes ? SmallLimits.Apply(this, Settings.Apply(options)) : Settings.Apply(options);
+    internal NodeOptions Configure(NodeOptions options)
+    {
+        options = Settings.Apply(Settings.HasSeveralLoops ? options with { Loops = 2 + Random.Next(3) } : options);
+        return Settings.HasSmallNodes ? SmallLimits.Apply(this, options) : options;
+    }
 
     /// <summary>Destroys all nodes and the router, and starts an empty cluster on other hosts.</summary>
     internal async Task ReplaceClusterAsync(RunSettings settings)
@@ -225,6 +231,7 @@ public sealed class WholeRun
     /// <summary>Adapts the drawn settings to the kind of run that a seed has.</summary>
     private RunSettings SettingsOf(ulong seed) => seed switch
     {
+        >= FirstLoopSeed and < FirstLoopSeed + 1_000_000 => LoopSettingsOf(seed - FirstLoopSeed),
         >= FirstCachingDisasterSeed and < FirstCachingSeed + 1_000_000 => CachingDisasterSettingsOf(seed - FirstCachingDisasterSeed),
         >= FirstCachingSeed and < FirstCachingSeed + 1_000_000 => Settings.ForCaching(seed),
         >= FirstSyncSeed => Settings.ForFailedSync(SyncFault.Of(seed - FirstSyncSeed)),
@@ -266,6 +273,18 @@ public sealed class WholeRun
         var (turn, kind) = Math.DivRem((int)number, ownKinds.Length + otherKinds.Length);
         var settings = kind < ownKinds.Length ? ownKinds[kind] : SettingsOf(otherKinds[kind - ownKinds.Length] + (ulong)turn);
         return settings with { HasCachingClients = true };
+    }
+
+    private RunSettings LoopSettingsOf(ulong number)
+    {
+        // The number of kinds is a prime, so that each kind meets all settings that the seed's remainders choose.
+        ulong[] kinds =
+        [
+            FirstSeed, FirstTransactionSeed, FirstLimitSeed, FirstSeed, FirstTransferSeed, FirstFleetSeed, FirstQuotaSeed, FirstSeed,
+            FirstCachingSeed, FirstRestartSeed, FirstSyncSeed,
+        ];
+        var (turn, kind) = Math.DivRem((int)number, kinds.Length);
+        return SettingsOf(kinds[kind] + (ulong)turn) with { HasSeveralLoops = true };
     }
 
     /// <summary>Records the kinds of exceptions that are defects even if they are caught, or end a task that nobody awaits.</summary>

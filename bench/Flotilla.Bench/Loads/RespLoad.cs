@@ -12,6 +12,9 @@ internal sealed record Commands(string Template, int Clients, int Pipeline = 1)
 {
     public Route Route { get; init; }
 
+    /// <summary>The databases that the clients select in turn; empty for database 0.</summary>
+    public int[] Databases { get; init; } = [];
+
     /// <summary>The number of commands after which the load stops.</summary>
     public long Count { get; init; } = long.MaxValue;
 
@@ -50,14 +53,32 @@ internal sealed class RespLoad : ILoad
         {
             _clients.Add(new Client(cluster.Connect(servers[i % servers.Length])));
             _epoll.Add(_clients[i].Connection.Handle, i);
+            if (commands.Databases.Length > 0)
+            {
+                _clients[i].Connection.Call($"SELECT {commands.Databases[i % commands.Databases.Length]}");
+            }
         }
     }
 
     public static async Task<ILoad> OpenAsync(Cluster cluster, Commands commands) =>
         new RespLoad(cluster, await cluster.ServersAsync(commands.Route), commands);
 
-    public Task<Tally> RunAsync(CancellationToken stop) =>
-        Task.Factory.StartNew(() => Run(stop), CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
+    /// <summary>Divides the clients among threads, for servers that are faster than one thread of clients.</summary>
+    public static async Task<ILoad> OpenAsync(Cluster cluster, Commands commands, int threads)
+    {
+        var servers = await cluster.ServersAsync(commands.Route);
+        var databases = commands.Databases;
+        var parts = Enumerable.Range(0, commands.Clients)
+            .Chunk((commands.Clients + threads - 1) / threads)
+            .Select(clients => commands with
+            {
+                Clients = clients.Length,
+                Databases = databases.Length == 0 ? [] : [.. clients.Select(client => databases[client % databases.Length])],
+            });
+        return new Together([.. parts.Select(part => new RespLoad(cluster, servers, part))]);
+    }
+
+    public Task<Tally> RunAsync(CancellationToken stop) => RunAsync(new Tally(), stop);
 
     public void Dispose()
     {
@@ -65,9 +86,11 @@ internal sealed class RespLoad : ILoad
         _epoll.Dispose();
     }
 
-    private Tally Run(CancellationToken stop)
+    private Task<Tally> RunAsync(Tally tally, CancellationToken stop) =>
+        Task.Factory.StartNew(() => Run(tally, stop), CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
+
+    private Tally Run(Tally tally, CancellationToken stop)
     {
-        var tally = new Tally();
         var waiting = _clients.Count(TrySend);
         while (waiting > 0)
         {
@@ -121,6 +144,19 @@ internal sealed class RespLoad : ILoad
         client.SentAt = Stopwatch.GetTimestamp();
         client.Connection.Send(_request.WrittenSpan, client.Commands + (_waitsForReplica ? 1 : 0));
         return true;
+    }
+
+    /// <summary>Loads that run at the same time, each on its own thread, and count into one tally.</summary>
+    private sealed class Together(RespLoad[] loads) : ILoad
+    {
+        public async Task<Tally> RunAsync(CancellationToken stop)
+        {
+            var tally = new Tally();
+            await Task.WhenAll(loads.Select(load => load.RunAsync(tally, stop)));
+            return tally;
+        }
+
+        public void Dispose() => Array.ForEach(loads, static load => load.Dispose());
     }
 
     private sealed class Client(RespConnection connection)

@@ -7,7 +7,7 @@ internal static class Catalog
     [
         .. RedisScenarios.All, .. CallScenarios.All, .. TransferScenarios.All, .. CollectionScenarios.All, .. MemoryScenarios.All,
         .. RestartScenarios.All, .. ChangeScenarios.All, .. ShippingScenarios.All, .. IdleScenarios.All, .. LockScenarios.All,
-        .. JobScenarios.All, .. WatchScenarios.All,
+        .. JobScenarios.All, .. WatchScenarios.All, .. CoreScenarios.All,
     ];
 
     public static readonly OrderedDictionary<string, string> Groups = new(StringComparer.Ordinal)
@@ -15,6 +15,7 @@ internal static class Catalog
         ["goals"] = "set set-pipeline get get-pipeline zadd sadd database-put mset",
         ["resp"] = "set set-pipeline get get-pipeline",
         ["resp-any"] = "set-any set-pipeline-any get-any get-pipeline-any",
+        ["cores"] = "cores-get cores-set cores-sharded-get cores-sharded-set",
         ["grpc"] = "grpc-put grpc-get grpc-any-put grpc-any-get",
         ["http"] = "http-put http-get",
         ["loads"] = "grpc-load grpc-any-load http-load",

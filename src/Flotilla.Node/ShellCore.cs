@@ -98,7 +98,8 @@ internal sealed class ShellCore
             BeganAlone = node?.State.Genesis.Members.Count == 1,
         };
         Clock = node?.Replicas.Clock ?? new ClusterClock(cluster.Self, transport);
-        Gateway = new Gateway(cluster, transport, Status, options.RequestTimeout, log) { Clock = Clock };
+        var loops = node?.Replicas.Host.Loops.Count ?? 1; // A router's requests arrive on the thread pool.
+        Gateway = new Gateway(cluster, transport, Status, options.RequestTimeout, loops, log) { Clock = Clock };
         InsightCalls = new InsightCalls(network.Calls, transport, log);
         var announcer = new FilterAnnouncer();
         var sources = new WatchSources(cluster, transport, node?.Watches, announcer);

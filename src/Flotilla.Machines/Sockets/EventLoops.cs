@@ -18,6 +18,13 @@ public sealed class EventLoops(int count) : IDisposable
     /// <summary>The loop for a new connection: chosen round-robin.</summary>
     public EventLoop Next() => _loops[Interlocked.Increment(ref _last) % _loops.Length];
 
+    /// <summary>Of one item for each loop, returns that of the calling thread's loop. All other threads get the first item.</summary>
+    public static T OfThisThread<T>(T[] items)
+    {
+        ArgumentNullException.ThrowIfNull(items);
+        return items.Length > 1 && EventLoop.Current is { } loop ? items[loop.Number % items.Length] : items[0];
+    }
+
     /// <summary>Ends the loops. Close their sockets before.</summary>
     public void Dispose() => Array.ForEach(_loops, static loop => loop.Dispose());
 

@@ -51,7 +51,7 @@ public sealed class LoopLagMeter
     public const int LongestMs = 8192;
 
     /// <summary>Shorter delays count as none, since they would not stretch the default election timeout. Milliseconds.</summary>
-    private const int NormalMs = 32;
+    public const int NormalMs = 32;
 
     /// <summary>
     /// A delay above this many milliseconds means that the process was frozen, and is ignored. No election timeout is long enough to cover
@@ -70,6 +70,9 @@ public sealed class LoopLagMeter
 
     /// <summary>The present value in milliseconds; 0 while the process reacts in time.</summary>
     public int Ms { get; private set; }
+
+    /// <summary>Until this time, a delay of at most <see cref="NormalMs"/> changes nothing, so it need not be noted.</summary>
+    public Instant PeriodEnds => _periodEnds;
 
     /// <summary>
     /// Records that the process did something this many milliseconds later than scheduled. Returns whether <see cref="Ms"/> has changed.

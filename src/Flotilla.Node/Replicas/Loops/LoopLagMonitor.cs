@@ -11,12 +11,16 @@ namespace Flotilla.Node.Replicas.Loops;
 /// <param name="log">The log for long pauses.</param>
 internal sealed class LoopLagMonitor(NodeId self, ILogger log)
 {
+    /// <summary>How often a normal pass is noted. The <see cref="PauseLog"/> needs a recent total of the garbage collections.</summary>
+    private const double NoteIntervalMs = 10;
+
     private readonly Lock _gate = new();
     private readonly LoopLagMeter _meter = new();
     private readonly PauseLog _pauses = new(log);
     private readonly Dictionary<NodeId, int> _lagMsByNode = [];
     private volatile LoopLag _all = LoopLag.None;
     private volatile int _ownMs;
+    private long _nextNoteUs = long.MinValue;
 
     /// <summary>The event loop lag of all nodes, for the local replicas. The object is replaced whenever a value changes.</summary>
     public LoopLag All => _all;
@@ -27,6 +31,12 @@ internal sealed class LoopLagMonitor(NodeId self, ILogger log)
     /// <summary>Records that a loop ran this much later than scheduled, or took this long for a pass.</summary>
     public void Note(double ms, Instant now)
     {
+        // Every loop calls this after every pass, so the usual case must not take the lock.
+        if (ms <= LoopLagMeter.NormalMs && now.Microseconds < Volatile.Read(ref _nextNoteUs))
+        {
+            return;
+        }
+
         lock (_gate)
         {
             _pauses.Note(ms, now);
@@ -36,6 +46,8 @@ internal sealed class LoopLagMonitor(NodeId self, ILogger log)
                 Set(self, _ownMs);
                 NodeMetrics.IsLate(_ownMs);
             }
+
+            Volatile.Write(ref _nextNoteUs, Instant.Min(now.PlusMs(NoteIntervalMs), _meter.PeriodEnds).Microseconds);
         }
     }
 

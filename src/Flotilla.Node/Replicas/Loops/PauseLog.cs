@@ -19,7 +19,7 @@ internal sealed class PauseLog(ILogger log)
     private Instant _quietUntil;
     private double _loggedMs;
 
-    /// <summary>A loop has not reacted for this time. Call it after each pass.</summary>
+    /// <summary>A loop has not reacted for this time. Call it after each long pass, and often in between.</summary>
     public void Note(double ms, Instant now)
     {
         var gcPauses = _machine.CollectionPauses;

@@ -50,7 +50,7 @@ public sealed record NodeOptions : IProcessOptions
     /// <summary>Database 0 of the clients of <see cref="Resp"/>. Null, the default, for the sharded key space.</summary>
     public RedisDatabase? RespDatabase { get; init; }
 
-    /// <summary>How many event loops step the replicas, and serve other nodes and Redis clients. Default one per four cores.</summary>
+    /// <summary>How many event loops step the replicas, and serve other nodes and Redis clients. Default one per two cores.</summary>
     public int Loops { get; init; } = Machines.Sockets.EventLoops.UsualCount;
 
     /// <summary>The flag that sets <see cref="Http"/>, with its value, for messages. Default <c>--http HOST:PORT</c>.</summary>

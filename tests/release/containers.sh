@@ -223,13 +223,13 @@ run_on_machines() {
     is_confined n1
     ! podman exec n1 touch /tmp/file || fail "/tmp is writable"
     cores=$(nproc)
-    plans_for n1 4096 "$cores" $((cores < 4 ? 1 : cores / 4))
+    plans_for n1 4096 "$cores" $((cores < 2 ? 1 : cores / 2))
     records secure/ 2000 80 | ./flotilla load -
 
     # A small machine has one loop with any CPU limit. This variable replaces the number of cores that .NET derives from the limit.
     echo DOTNET_PROCESSOR_COUNT=16 >> n3.env
     serves_throughout replace_containers
-    plans_for n3 4096 16 4
+    plans_for n3 4096 16 8
     has_records secure/ 2000 80
 }
 

@@ -7,13 +7,14 @@ public sealed class EventLoops(int count) : IDisposable
     private readonly EventLoop[] _loops = Start(count);
     private uint _last = uint.MaxValue; // The first increment wraps around to loop 0.
 
-    /// <summary>
-    /// The default number of loops: one per four cores. The other cores are for HTTP and gRPC, snapshots, and the kernel.
-    /// </summary>
-    public static int UsualCount => Math.Max(1, Machine.Current.ProcessorCount / 4);
+    /// <summary>The default number of loops on this machine.</summary>
+    public static int UsualCount => CountFor(Machine.Current.ProcessorCount);
 
     /// <summary>The loops.</summary>
     public IReadOnlyList<EventLoop> All => _loops;
+
+    /// <summary>One loop for every two cores. The other cores are for HTTP and gRPC, the log, compactions, and the kernel.</summary>
+    public static int CountFor(int cores) => Math.Max(1, cores / 2);
 
     /// <summary>The loop for a new connection: chosen round-robin.</summary>
     public EventLoop Next() => _loops[Interlocked.Increment(ref _last) % _loops.Length];

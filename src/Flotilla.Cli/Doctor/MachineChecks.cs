@@ -1,5 +1,6 @@
 using System.Net.Sockets;
 using Flotilla.Contracts;
+using Flotilla.Machines.Sockets;
 using Flotilla.Node.Network;
 using Flotilla.Server;
 using Flotilla.Server.Requests;
@@ -28,6 +29,7 @@ internal static class MachineChecks
         Clock(facts.IsClockSynchronized),
         OpenFiles(facts.MaxOpenFiles, facts.Disk?.Process),
         Memory(facts.MemoryBytes, facts.Settings.Memory),
+        facts.Cores is { } cores ? Cpu(cores) : Unchecked("cpu", "The number of CPU cores is unknown."),
         .. facts.Settings.Options is null
             ? ChecksThatNeedSettings.Select(static check => Unchecked(check, "This needs valid settings of a node."))
             : [.. facts.Ports.Select(port => Port(port, facts)), .. Addresses(facts), Certificates(facts)],
@@ -110,6 +112,16 @@ internal static class MachineChecks
             _ when wanted > bytes => Warning("memory", $"{found} --memory is {Size(wanted.Value)}: lower it, or raise the limit."),
             _ => Ok("memory", found),
         };
+    }
+
+    // Too few shards are no reason for a warning, because most clusters never need all their cores.
+    private static Diagnosis Cpu(int cores)
+    {
+        var loops = EventLoops.CountFor(cores);
+        var found = $"A node started from here has {cores} CPU {(cores == 1 ? "core" : "cores")}";
+        return loops == 1
+            ? Ok("cpu", $"{found} and one event loop, so one shard is enough.")
+            : Ok("cpu", $"{found} and {loops} event loops. It needs replicas of {loops} shards to use all loops (docs/operate/plan.md).");
     }
 
     private static Diagnosis Port(PortFacts port, MachineFacts facts)

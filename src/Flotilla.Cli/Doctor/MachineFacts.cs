@@ -16,6 +16,9 @@ internal sealed record MachineFacts(NodeSettings Settings)
     /// <summary>The memory limit of the running node, or else that of this process.</summary>
     public long? MemoryBytes { get; init; }
 
+    /// <summary>The CPU cores that this process may use.</summary>
+    public int? Cores { get; init; }
+
     public IReadOnlyList<PortFacts> Ports { get; init; } = [];
 
     /// <summary>The other nodes that the settings of a new node name.</summary>

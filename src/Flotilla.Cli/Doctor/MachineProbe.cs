@@ -24,6 +24,7 @@ internal sealed class MachineProbe(TimeProvider time, CancellationToken stop)
             IsClockSynchronized = ClockState.IsSynchronized(),
             MaxOpenFiles = process.MaxOpenFiles,
             MemoryBytes = process.MemoryBytes,
+            Cores = Environment.ProcessorCount,
         };
         if (settings.Options is not { } node)
         {

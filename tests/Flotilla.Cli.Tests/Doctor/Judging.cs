@@ -33,6 +33,7 @@ public sealed class Judging
         IsClockSynchronized = true,
         MaxOpenFiles = 8192,
         MemoryBytes = 256 << 20,
+        Cores = 2,
         Ports = [Port],
         Certificates = new(Year, Year),
     };
@@ -58,6 +59,18 @@ public sealed class Judging
         Finds("bad memory", Healthy with { MemoryBytes = 255 << 20 });
         Finds("warning memory", Healthy with { Settings = Settings with { Memory = 257 << 20 } });
         Assert.All(MachineChecks.Of(new MachineFacts(new NodeSettings())), static finding => Assert.Equal("unchecked", finding.Level));
+    }
+
+    [Theory]
+    [InlineData(1, "1 CPU core and one event loop, so one shard is enough")]
+    [InlineData(3, "3 CPU cores and one event loop")]
+    [InlineData(4, "2 event loops. It needs replicas of 2 shards")]
+    [InlineData(16, "8 event loops. It needs replicas of 8 shards")]
+    public void The_shards_that_a_machine_needs(int cores, string advice)
+    {
+        var finding = Assert.Single(MachineChecks.Of(Healthy with { Cores = cores }), static one => one.Check == "cpu");
+        Assert.Equal("ok", finding.Level);
+        Assert.Contains(advice, finding.Text, StringComparison.Ordinal);
     }
 
     [Fact]

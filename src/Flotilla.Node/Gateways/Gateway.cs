@@ -50,7 +50,7 @@ internal sealed class Gateway : IGateway, IDisposable
         _defaultTimeout = defaultTimeout;
         _targets = new Targets(new KnownCluster(cluster, transport));
         _runners = new CallRunners(loops, _targets, new ReachableReplicas(transport), defaultTimeout);
-        Probes = new ShardProbes(cluster, transport, _targets, _runners.First, Meter, defaultTimeout);
+        Probes = new ShardProbes(cluster, transport, _targets, _runners.First, Meter, defaultTimeout, loops);
         Coordinator = new Coordinator(cluster, _runners.First.Book, _runners.First, Probes);
     }
 
@@ -64,7 +64,7 @@ internal sealed class Gateway : IGateway, IDisposable
     public ShardProbes Probes { get; }
 
     /// <summary>Requests of this process's own clients that have no answer yet.</summary>
-    public int InFlight => Volatile.Read(ref _inFlight) + Probes.Reads.InFlight;
+    public int InFlight => Volatile.Read(ref _inFlight) + Probes.ReadsInFlight;
 
     /// <summary>Counts the requests of this process's own clients.</summary>
     public CallMeter Meter { get; } = new();

@@ -19,6 +19,7 @@ namespace Flotilla.Node.Gateways;
 internal sealed class LocalReads : ILocalReads
 {
     private const int MaxPooled = 256;
+    private const int MinPooled = 64;
     private const int MaxPooledBytes = 32 << 10;
     private const int OverheadBytesPerShard = 512;
 
@@ -111,8 +112,8 @@ internal sealed class LocalReads : ILocalReads
         }
     }
 
-    /// <summary>Hands out pooled <c>LocalReads</c> instances. Thread-safe.</summary>
-    internal sealed class Source(ClusterState cluster, CallMeter meter, double timeoutMs)
+    /// <summary>Hands out pooled <c>LocalReads</c> instances. The loops divide the pool's capacity. Thread-safe.</summary>
+    internal sealed class Source(ClusterState cluster, CallMeter meter, double timeoutMs, int loops)
     {
         public int Running;
 
@@ -122,7 +123,7 @@ internal sealed class LocalReads : ILocalReads
 
         public double TimeoutMs => timeoutMs;
 
-        public ObjectPool<LocalReads> Pool => field ??= new(() => new LocalReads(this), MaxPooled);
+        public ObjectPool<LocalReads> Pool => field ??= new(() => new LocalReads(this), Math.Max(MinPooled, MaxPooled / loops));
 
         public LocalReads Begin()
         {

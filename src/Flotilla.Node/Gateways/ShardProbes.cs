@@ -25,12 +25,17 @@ internal sealed class ShardProbes : IShardProbes
     private readonly ClusterState _cluster;
     private readonly PeerTransport _transport;
 
+    // One for each event loop, so that a loop reuses objects that are in the CPU cache of its own core.
+    private readonly LocalReads.Source[] _reads;
+
     /// <summary>Creates the probes. Outages are only detected once something calls <see cref="Outages.Check"/>.</summary>
     public ShardProbes(
-        ClusterState cluster, PeerTransport transport, ITargets targets, CallRunner runner, CallMeter meter, TimeSpan requestTimeout)
+        ClusterState cluster, PeerTransport transport, ITargets targets, CallRunner runner, CallMeter meter, TimeSpan requestTimeout,
+        int loops)
     {
         (_cluster, _transport) = (cluster, transport);
-        Reads = new LocalReads.Source(cluster, meter, requestTimeout.TotalMilliseconds);
+        _reads = [.. Enumerable.Range(0, loops)
+            .Select(_ => new LocalReads.Source(cluster, meter, requestTimeout.TotalMilliseconds, loops))];
         Outages = new Outages(cluster, AnswersAsync, requestTimeout.TotalMilliseconds);
 
         async Task<bool> AnswersAsync(ShardRoute route)
@@ -44,8 +49,8 @@ internal sealed class ShardProbes : IShardProbes
     /// <summary>The shards that do not answer.</summary>
     public Outages Outages { get; }
 
-    /// <summary>The reads at the replicas of this node.</summary>
-    public LocalReads.Source Reads { get; }
+    /// <summary>The reads at the replicas of this node that have no answer yet.</summary>
+    public int ReadsInFlight => _reads.Sum(static source => source.InFlight);
 
     /// <inheritdoc/>
     public bool CanServe => Outages.CanServe;
@@ -69,7 +74,7 @@ internal sealed class ShardProbes : IShardProbes
     public EventLoop? LoopOf(Slot slot) => _cluster.Table.Of(slot)?.Hosted?.Loop.EventLoop;
 
     /// <inheritdoc/>
-    public ILocalReads? BeginReads() => Outages.Any ? null : Reads.Begin();
+    public ILocalReads? BeginReads() => Outages.Any ? null : EventLoops.OfThisThread(_reads).Begin();
 
     /// <inheritdoc/>
     public bool MayWait(ReadOnlySpan<byte> key) => Outages.Any && Outages.IsSilent(_cluster.Table.Of(key));

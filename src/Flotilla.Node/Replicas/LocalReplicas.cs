@@ -181,7 +181,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
 
     MemoryLevels ILoopHost.Memory => Memory.Levels;
 
-    bool ILoopHost.HasSpareMemory => Memory.HasSpare;
+    long ILoopHost.CheckpointBytes => Memory.CheckpointBytes / Host.LoopsInUse;
 
     PeerClocks ILoopHost.Clocks => Clock.Peers;
 

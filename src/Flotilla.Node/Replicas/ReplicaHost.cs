@@ -63,13 +63,12 @@ internal sealed class ReplicaHost
         _log = log;
         _beganHere = FindShardsThatBeganHere(options.NodeId, state);
         Record = new HostingRecord(state, log);
-        var limits = budget.Loop with { CheckpointBytes = budget.CheckpointBytes / loops.All.Count };
         _loops =
         [
             .. loops.All.Select((loop, number) =>
             {
                 var quiet = new QuietShards(options.NodeId, options.Replica.Raft, (uint)number, services.Heard, services.Host.Beat);
-                return new ShardLoop(loop, limits, services, quiet);
+                return new ShardLoop(loop, budget.Loop, services, quiet);
             }),
         ];
         _fail = services.Host.Fail;
@@ -80,6 +79,9 @@ internal sealed class ReplicaHost
 
     /// <summary>The loops.</summary>
     public IReadOnlyList<ShardLoop> Loops => _loops;
+
+    /// <summary>An upper bound of the number of loops that have replicas; 1 at least.</summary>
+    public int LoopsInUse => Math.Clamp(Count, 1, _loops.Length);
 
     /// <summary>How many replicas there are.</summary>
     public int Count => Volatile.Read(ref _replicas).Count;

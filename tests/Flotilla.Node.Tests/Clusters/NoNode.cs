@@ -37,7 +37,7 @@ internal sealed class NoNode : ILoopHost
 
     public MemoryLevels Memory => MemoryLevels.None;
 
-    public bool HasSpareMemory => false;
+    public long CheckpointBytes => 64 << 20;
 
     public PeerClocks Clocks => PeerClocks.None;
 

@@ -80,7 +80,7 @@ internal static class CacheCapacity
     {
         // The checkpoints of all event loops may go into one file, so each loop gets an equal part.
         var bytesPerCheckpoint = (maxFileBytes - node.Records.LiveBytesOnDisk) / CheckpointsThatFit;
-        node.Records.MaxCheckpointBytes = Math.Max(MinLimitBytes, bytesPerCheckpoint / node.Host.Loops.Count);
+        node.Records.MaxCheckpointBytes = Math.Max(MinLimitBytes, bytesPerCheckpoint / node.Host.LoopsInUse);
     }
 
     /// <summary>How much all caches together may hold, in the unit of quotas: the bytes of keys and values.</summary>

@@ -29,8 +29,8 @@ internal interface ILoopHost
     /// <summary>The living nodes without memory for more records.</summary>
     MemoryLevels Memory { get; }
 
-    /// <summary>Whether this node has so much unused memory that checkpoints may be larger than usual.</summary>
-    bool HasSpareMemory { get; }
+    /// <summary>The size of a loop's changed records at which a checkpoint is due at the latest.</summary>
+    long CheckpointBytes { get; }
 
     /// <inheritdoc cref="ClusterClock.Peers"/>
     PeerClocks Clocks { get; }

@@ -20,9 +20,6 @@ internal readonly record struct LoopLimits(InboxBound Calls, InboxBound Messages
         Calls: new(MaxItems: 32_768, MaxBytes: 64L << 20),
         Messages: new(MaxItems: 32_768, MaxBytes: 128L << 20),
         Registers: new(MaxItems: 131_072, MaxBytes: 128L << 20));
-
-    /// <summary>The size of a loop's changed records at which a checkpoint is due (<see cref="UnwrittenChanges"/>).</summary>
-    public long CheckpointBytes { get; init; } = 64 << 20;
 }
 
 /// <summary>The parts of the node that a shard loop uses.</summary>

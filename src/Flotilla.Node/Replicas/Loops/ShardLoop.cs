@@ -46,7 +46,7 @@ internal sealed class ShardLoop : ILoopWork
     private readonly Action<HostedReplica> _touch;
     private readonly LoopRequests _requests;
     private readonly EffectBatch _effects;
-    private readonly UnwrittenChanges _unwritten;
+    private readonly UnwrittenChanges _unwritten = new();
     private NodeConditions? _conditions; // What the replicas were last told; null if they must be told again.
     private Instant _plannedWakeAt = Instant.Never;
     private Instant _dueAt;
@@ -57,7 +57,6 @@ internal sealed class ShardLoop : ILoopWork
     public ShardLoop(EventLoop loop, LoopLimits limits, LoopServices services, QuietShards quiet)
     {
         _quiet = quiet;
-        _unwritten = new UnwrittenChanges(limits.CheckpointBytes);
         _touch = Touch;
         _loop = loop;
         _inbox = new Inbox(limits.Calls, limits.Messages, limits.Registers, loop.Wake);
@@ -451,7 +450,7 @@ internal sealed class ShardLoop : ILoopWork
         }
 
         _unwritten.DiskBytes = _services.Records.MaxCheckpointBytes;
-        _unwritten.HasSpareMemory = _services.Host.HasSpareMemory;
+        _unwritten.MemoryBytes = _services.Host.CheckpointBytes;
         _unwritten.Throttle(_services.Records.Writer.WaitedForCompactionsMs);
         if (_unwritten.AreDue)
         {

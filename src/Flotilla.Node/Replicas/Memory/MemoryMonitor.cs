@@ -33,6 +33,7 @@ internal sealed class MemoryMonitor : PeriodicTask
 
     private readonly NodeId _node;
     private readonly long _budget;
+    private readonly long _checkpointBytes;
     private readonly MemoryPlan _plan = Machine.Current.Memory;
     private readonly Func<IReadOnlyCollection<HostedReplica>> _replicas;
     private readonly CacheShares _shares = new();
@@ -59,6 +60,7 @@ internal sealed class MemoryMonitor : PeriodicTask
     {
         _node = node;
         _budget = budget.DataBytes;
+        _checkpointBytes = budget.CheckpointBytes;
         _status = new MemoryStatus(0, _budget) { Accounts = _plan.Divide(heap: 0, native: 0) };
         _replicas = replicas;
         SmallestBudget = Math.Min(_budget, MemoryBudget.Least.DataBytes);
@@ -70,8 +72,11 @@ internal sealed class MemoryMonitor : PeriodicTask
     /// <summary>The living nodes whose memory is full, possibly including this one. Any thread.</summary>
     public MemoryLevels Levels => _levels;
 
-    /// <summary>Whether this node is not a small one, and uses less than half of its budget. Any thread.</summary>
-    public bool HasSpare => _budget >= LeastBudgetWithSpare && _percent < 50;
+    /// <summary>
+    /// The present value of <see cref="MemoryBudget.CheckpointBytes"/>. Larger checkpoints need less compaction, so it is raised by half
+    /// while the node uses less than half of its budget. Any thread.
+    /// </summary>
+    public long CheckpointBytes => _budget >= LeastBudgetWithSpare && _percent < 50 ? _checkpointBytes / 2 * 3 : _checkpointBytes;
 
     /// <summary>The bytes in use, and their limit. Any thread.</summary>
     public MemoryStatus Status => _status;

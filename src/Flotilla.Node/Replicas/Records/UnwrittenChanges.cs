@@ -10,8 +10,7 @@ namespace Flotilla.Node.Replicas.Records;
 /// <para>The replicas' checkpoints begin together, so that they make one large file. A replica with few changes is neither asked for a
 /// checkpoint nor held up. Only for the loop's thread.</para>
 /// </summary>
-/// <param name="memoryBytes">Checkpoints are due at this size at the latest, unless the node has spare memory.</param>
-internal sealed class UnwrittenChanges(long memoryBytes)
+internal sealed class UnwrittenChanges
 {
     /// <summary>The unwritten changes may reach this many times the size at which a checkpoint is due.</summary>
     public const int MaxCheckpoints = 3;
@@ -32,16 +31,14 @@ internal sealed class UnwrittenChanges(long memoryBytes)
     /// <summary>The size of changes at which checkpoints are due because the disk has no space for larger files.</summary>
     public long DiskBytes { get; set; } = long.MaxValue;
 
-    /// <summary>Whether the changes may take half as much memory again. Larger checkpoints need less compaction.</summary>
-    public bool HasSpareMemory { get; set; }
+    /// <summary>The size of changes at which checkpoints are due at the latest.</summary>
+    public long MemoryBytes { get; set; }
 
     /// <summary>Whether checkpoints should begin: none is running, and the changes have reached their limit or fill a file.</summary>
     public bool AreDue => _total.RunningCheckpoints == 0 && (_total.Bytes >= MaxDueBytes || FillsFile);
 
     // Each checkpoint also writes its head, whatever has changed. So a large head must be matched by more changes.
     private bool FillsFile => _total.FileBytes >= UsualFileBytes + _total.HeadBytes;
-
-    private long MemoryBytes => HasSpareMemory ? memoryBytes + (memoryBytes / 2) : memoryBytes;
 
     private long MaxDueBytes => Math.Min(MemoryBytes, DiskBytes);
 

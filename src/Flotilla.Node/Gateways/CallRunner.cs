@@ -9,16 +9,13 @@ namespace Flotilla.Node.Gateways;
 /// Drives client calls to their end. A <see cref="ClientCall"/> is a state machine without I/O. Each of its steps says what to do next:
 /// send an attempt to a replica, wait, or finish. This class does the sending and waiting. Thread-safe; never throws.
 /// <para>Writes use client sessions, by which shards recognize a retry. Housekeeping is the opening and closing of these sessions. All
-/// writes of a runner share its <see cref="SessionBook"/>, so their steps run under one lock.</para>
+/// writes share the <see cref="SessionBook"/>, so their steps run under one lock.</para>
 /// </summary>
 internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDisposable
 {
     private readonly Lock _gate = new();
     private readonly CancellationTokenSource _ended = new();
     private TaskCompletionSource _sessionChanged = new(TaskCreationOptions.RunContinuationsAsynchronously);
-
-    /// <summary>The sessions. A write that is created with them must be executed by this runner.</summary>
-    public SessionBook Book => book;
 
     /// <summary>The process stops, so waiting calls end without an answer.</summary>
     public bool HasEnded => _ended.IsCancellationRequested;

@@ -1,4 +1,5 @@
 using Flotilla.Calls;
+using Flotilla.Calls.Sessions;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Gateways.Transactions;
 using Flotilla.Node.Network;
@@ -34,7 +35,8 @@ internal sealed class Gateway : IGateway, IDisposable
     private readonly ClusterState _cluster;
     private readonly ClusterStatusSource _statusSource;
     private readonly Targets _targets;
-    private readonly CallRunners _runners;
+    private readonly SessionBook _book;
+    private readonly CallRunner _runner;
     private readonly TimeSpan _defaultTimeout;
     private readonly ILogger _log;
     private readonly RequestMemory _fetchMemory = new(MemoryBudget.OfProcess.RequestBytes);
@@ -49,9 +51,10 @@ internal sealed class Gateway : IGateway, IDisposable
         _cluster = cluster;
         _defaultTimeout = defaultTimeout;
         _targets = new Targets(new KnownCluster(cluster, transport));
-        _runners = new CallRunners(loops, _targets, new ReachableReplicas(transport), defaultTimeout);
-        Probes = new ShardProbes(cluster, transport, _targets, _runners.First, Meter, defaultTimeout, loops);
-        Coordinator = new Coordinator(cluster, _runners.First.Book, _runners.First, Probes);
+        _book = new SessionBook(_targets, defaultTimeout.TotalMilliseconds, (ulong)Machine.Current.Random.NextInt64());
+        _runner = new CallRunner(_book, new ReachableReplicas(transport));
+        Probes = new ShardProbes(cluster, transport, _targets, _runner, Meter, defaultTimeout, loops);
+        Coordinator = new Coordinator(cluster, _book, _runner, Probes);
     }
 
     /// <inheritdoc/>
@@ -91,20 +94,18 @@ internal sealed class Gateway : IGateway, IDisposable
             }
 
             // Most calls end with their first attempt, and need no task of their own.
-            var runner = _runners.OfThisThread;
-            var call = CallOf(runner, in command, options, began);
-            var step = runner.Advance(call, null, out var sessionChanged);
+            var call = CallOf(in command, options, began);
+            var step = _runner.Advance(call, null, out var sessionChanged);
             if (step == Step.Send)
             {
-                step = runner.Advance(call, await runner.RequestAsync(call), out sessionChanged);
+                step = _runner.Advance(call, await _runner.RequestAsync(call), out sessionChanged);
             }
 
             if (step != Step.Done)
             {
-                await runner.FinishAsync(call, step, sessionChanged);
+                await _runner.FinishAsync(call, step, sessionChanged);
             }
 
-            FreeLongResult(runner, in command, in call.Outcome);
             return call.Outcome.Result.Reason is Reason.Conflict
                 ? await ReadInLogAsync(command, options, began)
                 : ToAnswer(in command, began, ResponseFor(in command, in call.Outcome, options), options);
@@ -127,7 +128,6 @@ internal sealed class Gateway : IGateway, IDisposable
     public async Task<Answer[]> ExecuteManyAsync(IReadOnlyList<Command> commands, CallOptions options)
     {
         var run = new BatchRun(commands, options, NodeClock.Now);
-        var runner = _runners.OfThisThread;
         using var fetched = run.Gets > 1 ? new FetchedValues(_fetchMemory) : null;
 
         // The template has what the requests of all commands share. Its deadline is for the whole batch, so later ones get no extra time.
@@ -144,9 +144,9 @@ internal sealed class Gateway : IGateway, IDisposable
             while (run.HasNext())
             {
                 var began = NodeClock.Now;
-                var batch = NextBatch(runner, run, in template, out var transaction);
-                await runner.RunAsync(batch);
-                foreach (var index in TakeAnswers(runner, run, batch, began))
+                var batch = NextBatch(run, in template, out var transaction);
+                await _runner.RunAsync(batch);
+                foreach (var index in TakeAnswers(run, batch, began))
                 {
                     run.Answers[index] = await ReadInLogAsync(commands[index], options, run.Began);
                 }
@@ -175,7 +175,7 @@ internal sealed class Gateway : IGateway, IDisposable
             Limit = Math.Clamp(request.Limit, 1, MaxPageRecords),
             MaxBytes = Math.Clamp(request.MaxBytes, 1, MaxPageBytes),
         };
-        var answer = await new MergedScan(_cluster, replicaRequest => ReadAsync(replicaRequest, options), _runners.First)
+        var answer = await new MergedScan(_cluster, replicaRequest => ReadAsync(replicaRequest, options), _runner)
             .RunAsync(request, options, DeadlineOf(began, options));
         if (options.MustBeLinearizable && answer is { Code: ResultCode.Ok, IsStale: true })
         {
@@ -199,17 +199,17 @@ internal sealed class Gateway : IGateway, IDisposable
                 default,
                 null,
                 $"1 to {ScanRequest.MaxKeys} keys can be read together, none of them empty")
-            : await new TogetherRead(_cluster, request => ReadAsync(request, options), _runners.First, Coordinator)
+            : await new TogetherRead(_cluster, request => ReadAsync(request, options), _runner, Coordinator)
                 .RunAsync(keys, MaxPageBytes, options, DeadlineOf(began, options));
         Meter.Count(CallKind.Scan, answer.Code, began);
         return WithSilentNodes(answer);
     }
 
     /// <summary>Closes this process's sessions at the shards before it stops. Takes at most <paramref name="timeout"/>.</summary>
-    public Task CloseSessionsAsync(TimeSpan timeout) => _runners.CloseSessionsAsync(timeout);
+    public Task CloseSessionsAsync(TimeSpan timeout) => _runner.CloseSessionsAsync(timeout);
 
     /// <summary>The process stops: ends the waiting calls, because no attempt gets an answer any more.</summary>
-    public void Dispose() => _runners.Dispose();
+    public void Dispose() => _runner.Dispose();
 
     private ValueTask TryLocalGetsAsync(BatchRun run, ReplicaRequest template) =>
         LocalGets.RunAsync(run.Commands, _cluster.Table, _targets, template, (index, route, outcome) =>
@@ -219,10 +219,10 @@ internal sealed class Gateway : IGateway, IDisposable
         });
 
     /// <summary>Takes the next commands that may be under way together. They end before a transaction, which is returned too.</summary>
-    private CallBatch NextBatch(CallRunner runner, BatchRun run, in ReplicaRequest template, out Command? transaction)
+    private CallBatch NextBatch(BatchRun run, in ReplicaRequest template, out Command? transaction)
     {
         var table = _cluster.Table;
-        var batch = new CallBatch(runner.Book, template, run.Options.IsRetry, run.BeginPart(MaxTogether));
+        var batch = new CallBatch(_book, template, run.Options.IsRetry, run.BeginPart(MaxTogether));
         transaction = null;
         for (; batch.Count < MaxTogether && run.HasNext(); run.Next++)
         {
@@ -252,7 +252,7 @@ internal sealed class Gateway : IGateway, IDisposable
     }
 
     /// <summary>Answers the commands of a batch that has ended. Returns the indexes of reads that have met a lock instead.</summary>
-    private List<int> TakeAnswers(CallRunner runner, BatchRun run, CallBatch batch, Instant began)
+    private List<int> TakeAnswers(BatchRun run, CallBatch batch, Instant began)
     {
         List<int> locked = [];
         var successfulWrites = 0;
@@ -261,9 +261,9 @@ internal sealed class Gateway : IGateway, IDisposable
             var (index, slot, identity) = run.Part[i];
             var command = run.Commands[index] with { WriteIdentity = identity };
             var outcome = ResponseFor(in command, in batch.OutcomeOf(i), run.Options);
-            FreeLongResult(runner, in command, in outcome);
             if (outcome.Code == ResultCode.Ok && !command.IsRead)
             {
+                FreeLongResult(in command, in outcome);
                 successfulWrites += RedisBatch.CountOf(in command, outcome.Result);
                 run.Answers[index] = ToAnswer(isRead: false, _cluster.Table.Of(slot), in outcome, run.Options);
             }
@@ -291,16 +291,14 @@ internal sealed class Gateway : IGateway, IDisposable
     private async Task<Answer> TransactAsync(Command request, CallOptions options, Instant began)
     {
         var outcome = await Coordinator.RunAsync(request, options, DeadlineOf(began, options));
-        FreeLongResult(_runners.First, in request, in outcome);
         return ToAnswer(in request, began, ResponseFor(in request, in outcome, options), options);
     }
 
     // Read-only Redis commands have met a lock. They are resubmitted as a write, so that they wait in the lock's queue.
     private async Task<Answer> ReadInLogAsync(Command read, CallOptions options, Instant began)
     {
-        var runner = _runners.OfThisThread;
-        var call = CallOf(runner, read with { Kind = CommandKind.RedisBatch }, options, began);
-        await runner.RunAsync(call);
+        var call = CallOf(read with { Kind = CommandKind.RedisBatch }, options, began);
+        await _runner.RunAsync(call);
         return ToAnswer(in read, began, in call.Outcome, options);
     }
 
@@ -384,11 +382,11 @@ internal sealed class Gateway : IGateway, IDisposable
 
     private Outcome? OutageOf(ShardRoute? route) => Probes.Outages.IsDown(route) ? Outages.RefusalFor(route!) : null;
 
-    private ClientCall CallOf(CallRunner runner, in Command command, CallOptions options, Instant began)
+    private ClientCall CallOf(in Command command, CallOptions options, Instant began)
     {
         var isRead = command.IsRead;
         var request = new ReplicaRequest(command, default, isRead && options.Stale, options.Forward, DeadlineOf(began, options));
-        return isRead ? new ReadCall(_targets, in request) : new WriteCall(runner.Book, in request, options.IsRetry);
+        return isRead ? new ReadCall(_targets, in request) : new WriteCall(_book, in request, options.IsRetry);
     }
 
     private Instant DeadlineOf(Instant began, CallOptions options) =>
@@ -426,18 +424,18 @@ internal sealed class Gateway : IGateway, IDisposable
         return _cluster.WithMissing(why, route);
     }
 
-    private void FreeLongResult(CallRunner runner, in Command command, in Outcome outcome)
+    private void FreeLongResult(in Command command, in Outcome outcome)
     {
         if (command.Kind == CommandKind.RedisBatch && outcome.Result.Value.Length > LongResultBytes)
         {
             // Every replica stores the result until the session's next write, so send a write that never has an effect.
-            var write = Command.CompareAndDelete(command.Key, Data.Version.Never);
-            _ = runner.RunAsync(CallOf(runner, in write, CallOptions.Default, NodeClock.Now));
+            _ = _runner.RunAsync(CallOf(Command.CompareAndDelete(command.Key, Data.Version.Never), CallOptions.Default, NodeClock.Now));
         }
     }
 
     private Answer ToAnswer(in Command command, Instant began, in Outcome outcome, CallOptions options)
     {
+        FreeLongResult(in command, in outcome);
         if (command.Kind != CommandKind.RedisWait)
         {
             var kind = command.IsRead ? CallKind.Get : CallKind.Command;
@@ -470,7 +468,7 @@ internal sealed class Gateway : IGateway, IDisposable
         Interlocked.Increment(ref _inFlight);
         try
         {
-            await _runners.First.RunAsync(call);
+            await _runner.RunAsync(call);
             return call.Outcome;
         }
         finally

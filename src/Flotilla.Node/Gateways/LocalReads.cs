@@ -19,7 +19,6 @@ namespace Flotilla.Node.Gateways;
 internal sealed class LocalReads : ILocalReads
 {
     private const int MaxPooled = 256;
-    private const int MinPooled = 64;
     private const int MaxPooledBytes = 32 << 10;
     private const int OverheadBytesPerShard = 512;
 
@@ -123,7 +122,7 @@ internal sealed class LocalReads : ILocalReads
 
         public double TimeoutMs => timeoutMs;
 
-        public ObjectPool<LocalReads> Pool => field ??= new(() => new LocalReads(this), Math.Max(MinPooled, MaxPooled / loops));
+        public ObjectPool<LocalReads> Pool => field ??= new(() => new LocalReads(this), Math.Max(1, MaxPooled / loops));
 
         public LocalReads Begin()
         {

@@ -2,6 +2,7 @@ using Flotilla.Calls;
 using Flotilla.Data;
 using Flotilla.Node.Cluster;
 using Flotilla.Raft;
+using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
@@ -84,8 +85,7 @@ internal sealed class TogetherRead(
             {
                 // The first try with pins takes them all at once. Later tries take them in order, which meets fewer conflicts.
                 var locking = conflicts == TriesWithoutPins ? Locking.AtOnce : Locking.InOrder;
-                answer = await coordinator.WhilePinnedAsync(
-                    shares, born, deadline, locking, arePinned => TryAsync(shares, template, maxBytes, arePinned));
+                answer = await TryWithPinsAsync(shares, template, maxBytes, born, locking);
             }
 
             if (answer.Code == ResultCode.Ok)
@@ -128,6 +128,20 @@ internal sealed class TogetherRead(
 
     private static bool IsSame(Record first, Record second) =>
         first.Version == second.Version && first.Key.Span.SequenceEqual(second.Key.Span);
+
+    // Pins take longer than a round, and the writer may have finished already. So one more round is read while they are requested.
+    private async Task<ScanAnswer> TryWithPinsAsync(
+        (ShardRoute Route, IReadOnlyList<ReadOnlyMemory<byte>> Keys)[] shares, ReplicaRequest template, int maxBytes, ClockReading born,
+        Locking locking)
+    {
+        var meanwhile = TryAsync(shares, template, maxBytes);
+        var afterPins = coordinator.WhilePinnedAsync(shares, born, template.Deadline, locking, ContinueAsync);
+        return await meanwhile is { Code: ResultCode.Ok } answer ? answer : await afterPins;
+
+        // Rounds must not overlap, so the next one waits for the one that runs meanwhile.
+        async Task<ScanAnswer> ContinueAsync(bool arePinned) =>
+            await meanwhile is { Code: ResultCode.Ok } early ? early : await TryAsync(shares, template, maxBytes, arePinned);
+    }
 
     // Reads one round, and compares it with the round before. The template is the request to each shard, without the keys.
     private async Task<ScanAnswer> TryAsync(

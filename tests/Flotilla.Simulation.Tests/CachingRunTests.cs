@@ -20,4 +20,7 @@ public sealed class CachingRunTests
         string[] events = ["cached value checked", "watch event", "recover", "restore"];
         SeedBlock.Of(WholeRun.FirstCachingDisasterSeed, quick: 0, full: 12, soak: 360).Pass(Coverage.Of(events));
     }
+
+    [Fact, Slow]
+    public void A_watch_sees_both_writes_of_a_record_that_a_restore_repeats() => Assert.Null(WholeRun.Run(17_501_010).Failure);
 }

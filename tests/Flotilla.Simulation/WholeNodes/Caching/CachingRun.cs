@@ -127,6 +127,7 @@ internal sealed class CachingRun(WholeRun run)
         var backups = new Backups(run);
         await backups.RunAsync();
         run.World.Say("DISASTER: all nodes are lost");
+        _watcher.ExpectRestore();
         await run.ReplaceClusterAsync(run.Settings with { Nodes = 3 });
 
         // A restore needs an empty cluster, and in this phase the clients only read.

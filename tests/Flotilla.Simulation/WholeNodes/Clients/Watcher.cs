@@ -20,6 +20,7 @@ internal sealed class Watcher(WholeRun run)
     private static readonly TimeSpan Opening = TimeSpan.FromSeconds(2.5);
 
     private readonly List<Watch> _watches = [];
+    private HashSet<string> _restoredValues = [];
     private string? _cursor;
     private bool _isCursorOfHealedCluster;
 
@@ -40,6 +41,12 @@ internal sealed class Watcher(WholeRun run)
             }
         }
     }
+
+    /// <summary>
+    /// Call it before a restore. After a lost response, a restore writes a record again, so the next watch may see an old value under
+    /// several versions. The order of the versions still shows whether an event comes twice.
+    /// </summary>
+    public void ExpectRestore() => _restoredValues = [.. run.History.Select(static operation => operation.Value).OfType<string>()];
 
     /// <summary>Call it when the writers have ended.</summary>
     public async Task CheckAsync()
@@ -111,7 +118,7 @@ internal sealed class Watcher(WholeRun run)
     {
         if (_cursor is null)
         {
-            _watches.Add(new Watch(run.World.NowUs));
+            _watches.Add(new Watch(run.World.NowUs, _restoredValues));
         }
 
         WholeRun.Require(kind != "cut" || !MustContinue, $"Watch: the healed cluster ends it with {data.ToJsonString()}");
@@ -130,13 +137,14 @@ internal sealed class Watcher(WholeRun run)
             }
 
             run.Count("watch event");
-            WholeRun.Require(value is null || watch.Seen.Add(value), $"Watch: twice {data.ToJsonString()}");
+            var isExpected = value is null || watch.Seen.Add(value) || watch.RestoredValues.Contains(value);
+            WholeRun.Require(isExpected, $"Watch: twice {data.ToJsonString()}");
             watch.Latest[key] = (version, value);
         }
     }
 
     /// <summary>All streams that continue one another.</summary>
-    private sealed record Watch(long BeganUs)
+    private sealed record Watch(long BeganUs, HashSet<string> RestoredValues)
     {
         public HashSet<string> Seen { get; } = new(StringComparer.Ordinal);
 

@@ -34,14 +34,14 @@ public sealed class CompactionBacklogTests
         // A short log would ask for checkpoints too, to free its segments.
         var node = await StartAsync(shards: 8, heapMiB: 512, segmentKiB: 16 << 10);
         node.Host.Records!.Backlog = CompactionBacklog.Full;
-        for (var key = 0; key < 115; key++)
+        for (var key = 0; key < 172; key++)
         {
             await node.Gateway.WriteAsync($"{{k}}{key}", Long);
         }
 
         Assert.Equal(1, WaitingCheckpoints(node));
 
-        for (var key = 0; key < 60; key++)
+        for (var key = 0; key < 90; key++)
         {
             await node.Gateway.WriteAsync($"other{key}", Long).TakesAtMost(1.5);
         }

@@ -35,7 +35,9 @@ public sealed class ZoneTests
 
         await cluster[4].KillAsync(losesPower: true);
         await cluster.RestsAsync(ReplaceAfter + 10);
-        Assert.DoesNotContain(cluster[0].Gateway.Status.Nodes, static node => !node.Alive);
+
+        // Each node measures the silence by itself, once a second. So the leaders may finish the repairs before this node gives n5 up.
+        await Claim.WithinAsync(1, () => !cluster[0].Gateway.Status.Silent.Any(), "the replaced node is no longer listed");
 
         foreach (var zone in "abc")
         {

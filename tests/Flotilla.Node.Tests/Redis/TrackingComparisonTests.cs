@@ -111,6 +111,7 @@ public sealed class TrackingComparisonTests : IDisposable
 
             var invalidations = seen.Split(' ').Where(static word => word.StartsWith('!'));
             var keys = invalidations.Select(static word => word[1..]).ToHashSet(StringComparer.Ordinal);
+            Assert.False(keys.Contains("end"), $"The last key was invalidated before its write: {seen}");
             _ = await writer.CallAsync("INCR", "end");
             while (!keys.Remove("end"))
             {

@@ -236,12 +236,17 @@ internal sealed class Tracker(long maxBytes, ILogger log)
         }
     }
 
-    /// <summary>Tells the clients that may have cached a record of its change.</summary>
-    public void Invalidate(WatchEvent change)
+    /// <summary>Tells the clients that may have cached a record of its change. Ignores a feed that is stopping.</summary>
+    public void Invalidate(TrackingFeed feed, WatchEvent change)
     {
         var invalidation = Invalidation.Of(change.Key);
         lock (_gate)
         {
+            if (feed != _feed)
+            {
+                return;
+            }
+
             _byPrefix.Find(invalidation.Name, _found);
             if (_keys.Find(change.Key) is { } entry)
             {

@@ -143,7 +143,7 @@ internal sealed partial class TrackingFeed : IAsyncDisposable
             await stream.WaitAsync(CheckInterval, _stop.Token);
             for (var i = 0; i < MaxEventsBetweenChecks && stream.TryTake() is { } change; i++)
             {
-                _tracker.Invalidate(change);
+                _tracker.Invalidate(this, change);
             }
 
             if (request is not { IsCompleted: true })

@@ -1,4 +1,5 @@
 using Flotilla.Node.Tests.Clusters;
+using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using static Flotilla.Simulation.WholeNodes.GatewayText;
 
@@ -72,6 +73,22 @@ public sealed class WatchBurstTests
         await WriteAmongBurstsAsync(cluster[0].Gateway, otherBytes: 60_000, values);
         await using var resumed = await WatchLog.StartAsync(watches, "watched/", cursor);
         await HasValuesAsync(resumed, [.. values]);
+    }
+
+    [SimulatedTheory, Slow, InlineData(10, false), InlineData(200, true)]
+    public async Task A_transaction_with_more_events_than_the_history_holds_ends_no_watch(int valueBytes, bool isAtRouter)
+    {
+        var cluster = await StartWithSmallHistoryAsync(nodes: 1);
+        await using var watcher = await (isAtRouter ? WatchAtRouterAsync(cluster) : WatchLog.StartAsync(cluster[0].Watches, "watched/"));
+        await Claim.PassAsync(0.2);
+
+        var value = new string('v', valueBytes);
+        var longName = new string('k', 700);
+        var keys = Enumerable.Range(0, 900).Select(i => $"other/{{slot}}{longName}{i}").Prepend("watched/{slot}");
+        var transaction = Command.Atomic([.. keys.Select(key => Command.Put(Bytes(key), Bytes(value)))]);
+        _ = await cluster[0].Gateway.ExecuteAsync(transaction, CallOptions.Default);
+        await cluster[0].Gateway.WriteAsync("watched/k", "last");
+        await HasValuesAsync(watcher, [value, "last"]);
     }
 
     // Sends all writes to the watched key at once, each followed by more than the history in other keys.

@@ -52,6 +52,7 @@ internal sealed class LogApplier(
         }
 
         committed.Forget();
+        Machine.Events!.FreeExtraMemory(Now);
         var hasBacklog = HasUnapplied && !awaitsEntries; // Entries that must first be read from the disk do not count.
         Context.BehindSince = hasBacklog ? Instant.Min(Context.BehindSince, Now) : Instant.Never;
         if (LastApplied > appliedBefore)
@@ -122,6 +123,7 @@ internal sealed class LogApplier(
         }
 
         cache.NoteEntryEnded();
+        Machine.Events!.NoteApplied(Now);
         Raft.NoteChecksum(Machine.Checksum);
         if (_wantsResults)
         {

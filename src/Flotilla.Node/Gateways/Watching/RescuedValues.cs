@@ -28,6 +28,9 @@ internal sealed class RescuedValues(long maxBytes) : IValueRescuer
     private volatile bool _isActive;
     private long _bytes;
 
+    /// <inheritdoc/>
+    public long MaxLargeEntryBytes => _isActive ? maxBytes : 0;
+
     /// <summary>Rescues the values that these filters want, for some seconds.</summary>
     /// <param name="filters">Their <see cref="FilterHashes"/>.</param>
     public void Want(IReadOnlyList<ulong> filters)

@@ -21,6 +21,8 @@ namespace Flotilla.Shards.State.Watching;
 /// for that long. So removed events go on to a second log of half the size, the <em>older log</em>, without their large values. A reader
 /// finds a gap there only if it wants such a value, and the <see cref="Rescuer"/> has not kept it. Events are copied to the older log
 /// before this log's floor passes them.</para>
+/// <para><b>Large entries.</b> Readers see no event of an entry before the whole entry is applied, and one transaction can have more
+/// events than both logs hold. So the older log grows by the size of such an entry, until the readers have had the time to pass it.</para>
 /// <para><b>Threads.</b> The replica writes, and any number of threads read at the same time without a lock. Bytes
 /// that a reader has seen never change. A reader must not go beyond the last entry that the writer is known to have applied. A removed
 /// segment stays in memory as long as a reader holds one of its events, so readers should drop events once they are delivered.</para>
@@ -42,6 +44,9 @@ public sealed class EventLog
     /// <summary>The longest value among the older events.</summary>
     private const int SmallValueBytes = 128;
 
+    /// <summary>The most bytes that an event takes besides its key and value.</summary>
+    private const int EventOverheadBytes = 48;
+
     /// <summary>A reader that keeps up has read an event within this time.</summary>
     private const double ReadWithinMs = 1000;
 
@@ -51,6 +56,9 @@ public sealed class EventLog
     private readonly ulong _indexOffset;
     private volatile EventLog? _olderLog; // the second log, see "Older events" in the remarks; null if there is none
     private long _bytesUntilOlderLogIsDropped; // counts down as segments are allocated
+    private long _entryBytes; // what the events of the current entry would take in the older log
+    private long _extraOlderBytes; // see "Large entries" in the remarks
+    private Instant? _largeEntryEndedAt; // for the last entry that was large, or took long to apply
     private volatile EventSegment _head;
     private volatile EventSegment _recent; // at most RecentSegments before the tail, and never before the head
     private int _segmentsAfterRecent;
@@ -107,6 +115,10 @@ public sealed class EventLog
     /// <summary>Gets the values that the log drops before its readers have had the time to see them; null if nobody wants them.</summary>
     internal IValueRescuer? Rescuer { get; set; }
 
+    private long MaxOlderBytes => (MaxBytes / 2) + _extraOlderBytes;
+
+    private bool IsEntryLarge => _entryBytes > MaxBytes / 4;
+
     /// <summary>Lowers the limit, and frees the memory beyond it at once. Only for the writer's thread.</summary>
     public void ShrinkTo(long maxBytes)
     {
@@ -119,7 +131,7 @@ public sealed class EventLog
         }
 
         DropOldest();
-        _olderLog?.ShrinkTo(MaxBytes / 2);
+        _olderLog?.ShrinkTo(MaxOlderBytes);
     }
 
     /// <summary>
@@ -167,9 +179,38 @@ public sealed class EventLog
         _ordinal = 0;
     }
 
+    /// <summary>Ends the events of an entry. Readers can see them from now on.</summary>
+    internal void NoteApplied(Instant now)
+    {
+        var tookLong = Now is { } beganAt && now.MsSince(beganAt) > ReadWithinMs / 4;
+        if (IsEntryLarge || tookLong)
+        {
+            _largeEntryEndedAt = now;
+        }
+
+        _entryBytes = 0;
+    }
+
+    /// <summary>Frees the extra memory for large entries once the readers have had the time to pass them. Call it regularly.</summary>
+    internal void FreeExtraMemory(Instant now)
+    {
+        if (_extraOlderBytes == 0 || IsEntryLarge || IsRecent(_largeEntryEndedAt, now))
+        {
+            return;
+        }
+
+        _extraOlderBytes = 0;
+        if (_olderLog is { } older)
+        {
+            older.MaxBytes = MaxOlderBytes;
+            older.DropOldest();
+        }
+    }
+
     /// <summary>Adds a change of a record.</summary>
     internal void Add(ShardEventKind kind, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version)
     {
+        CountInEntry(key.Length, value.Length);
         if (value.Length > SmallValueBytes)
         {
             ExtendOlderLog();
@@ -177,6 +218,16 @@ public sealed class EventLog
         }
 
         Append(kind, key, value, version);
+    }
+
+    private void CountInEntry(int keyBytes, int valueBytes)
+    {
+        _entryBytes += EventOverheadBytes + keyBytes + (valueBytes > SmallValueBytes ? 0 : valueBytes);
+        if (IsEntryLarge && Rescuer is { MaxLargeEntryBytes: > 0 and var allowedBytes })
+        {
+            _extraOlderBytes = Math.Min(Math.Max(_extraOlderBytes, _entryBytes), allowedBytes);
+            ExtendOlderLog();
+        }
     }
 
     private void Append(ShardEventKind kind, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version)
@@ -194,6 +245,7 @@ public sealed class EventLog
     /// </summary>
     internal void AddPut(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version)
     {
+        CountInEntry(key.Length, value.Length);
         ExtendOlderLog();
         var segment = AddSegment(HeadSize() + VersionEncoding.SizeOf(version) + Encoded.BytesSize(key.Length));
         var at = WriteHead(segment, EventSegmentReader.LongPut);
@@ -369,7 +421,7 @@ public sealed class EventLog
     }
 
     // Small values alone gain little from a second log, and would pay for a copy of each event. So older events are kept only until
-    // the newest large value has passed through both logs.
+    // the newest large value or large entry has passed through both logs.
     private void ExtendOlderLog() => _bytesUntilOlderLogIsDropped = MaxBytes + (MaxBytes / 2);
 
     private void KeepAsOlder(EventSegment segment)
@@ -380,8 +432,8 @@ public sealed class EventLog
             return;
         }
 
-        var older = _olderLog ??= new EventLog(MaxBytes / 2, segment.Before);
-        older.MaxBytes = MaxBytes / 2;
+        var older = _olderLog ??= new EventLog(MaxOlderBytes, segment.Before);
+        older.MaxBytes = MaxOlderBytes;
         var rescuer = IsPushedOutEarly(segment) ? Rescuer : null;
         var reader = new EventSegmentReader(segment);
         while (reader.TryRead(out var read))
@@ -394,8 +446,11 @@ public sealed class EventLog
         }
     }
 
+    // A segment has the time at which its entry began. Readers may have seen it much later, if that entry was large.
     private bool IsPushedOutEarly(EventSegment segment) =>
-        Now is { } now && segment.Next!.CreatedAt is { } endedAt && now.MsSince(endedAt) < ReadWithinMs;
+        Now is { } now && (IsRecent(segment.Next!.CreatedAt, now) || IsRecent(_largeEntryEndedAt, now));
+
+    private static bool IsRecent(Instant? time, Instant now) => time is { } then && now.MsSince(then) < ReadWithinMs;
 
     private void AddOlder(in ShardEvent read)
     {

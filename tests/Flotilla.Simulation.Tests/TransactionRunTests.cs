@@ -28,6 +28,9 @@ public sealed class TransactionRunTests
     [Fact, Slow]
     public void A_part_from_before_a_long_outage_ends_at_once() => Assert.Null(WholeRun.Run(6_000_015).Failure);
 
+    [Fact, Slow]
+    public void A_node_that_a_late_request_has_added_again_can_be_removed() => Assert.Null(WholeRun.Run(6_009_123).Failure);
+
     [Theory, Slow, InlineData(6_000_031), InlineData(6_000_059), InlineData(6_000_083), InlineData(17_501_026)]
     public void A_read_of_busy_keys_needs_few_rounds(ulong seed) => Assert.Null(WholeRun.Run(seed).Failure);
 }

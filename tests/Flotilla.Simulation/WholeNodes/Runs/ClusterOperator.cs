@@ -5,7 +5,9 @@ namespace Flotilla.Simulation.WholeNodes.Runs;
 /// <summary>Changes the cluster by HTTP, as the manual says: one change at a time, repeated at any node until it is done.</summary>
 internal sealed class ClusterOperator(WholeRun run)
 {
+    private readonly List<WholeNode> _nodesWithLostJoin = [];
     private int _lastShard = run.Settings.Shards;
+    private int _lostRequests;
 
     private List<int> Shards => run.Shards;
 
@@ -35,10 +37,23 @@ internal sealed class ClusterOperator(WholeRun run)
         {
             await SwitchAsync("raft");
         }
+
+        // A request without an answer can take effect at any later time. A frozen node may thus have added a removed node again.
+        foreach (var removed in _nodesWithLostJoin.FindAll(node => !Nodes.Contains(node)))
+        {
+            await LeaveAsync(removed);
+        }
     }
 
-    public Task JoinAllShardsAsync(WholeNode node) =>
-        RepeatAsync("add node", HttpMethod.Post, $"/raft/join?nodeid={node.Options.NodeId}&addr={node.Rpc}&shard=all&waitSeconds=1");
+    public async Task JoinAllShardsAsync(WholeNode node)
+    {
+        var lostBefore = _lostRequests;
+        await RepeatAsync("add node", HttpMethod.Post, $"/raft/join?nodeid={node.Options.NodeId}&addr={node.Rpc}&shard=all&waitSeconds=1");
+        if (_lostRequests > lostBefore)
+        {
+            _nodesWithLostJoin.Add(node);
+        }
+    }
 
     public Task FinishUpgradeAsync() => RepeatAsync("finish upgrade", HttpMethod.Post, "/raft/finish-upgrade?waitSeconds=1");
 
@@ -144,6 +159,11 @@ internal sealed class ClusterOperator(WholeRun run)
         var reply = await HttpCall.SendAsync(address, method, path, body);
         run.World.Say($"OPERATOR gets {reply}");
         run.LastChange = $"{path} {body} gets {reply}";
+        if (reply.Status == HttpReply.Lost)
+        {
+            _lostRequests++;
+        }
+
         return reply;
     }
 }

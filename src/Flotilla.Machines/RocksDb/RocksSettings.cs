@@ -28,8 +28,6 @@ internal sealed record RocksSettings(long CacheBytes, bool Compresses, bool IsLa
     // Nothing is ever written to this buffer, so it takes no memory. But RocksDB pins filters only for files of up to 1.5 times its size.
     private const string WriteBuffer = "write_buffer_size=67108864";
 
-    private const string CompressionLevel = "compression_opts={level=1}";
-
     // Each start reads the whole MANIFEST. RocksDB rewrites it once it is larger than this, and six times as large as the list of
     // the live files.
     private const string ManifestLimit = "max_manifest_file_size=1048576;max_manifest_space_amp_pct=500";
@@ -42,7 +40,7 @@ internal sealed record RocksSettings(long CacheBytes, bool Compresses, bool IsLa
         "create_if_missing=true;target_file_size_base=16777216;max_compaction_bytes=268435456;"
         + "max_file_opening_threads=1;skip_stats_update_on_db_open=true;stats_dump_period_sec=0;stats_persist_period_sec=0;"
         + "info_log_level=WARN_LEVEL;max_log_file_size=1048576;keep_log_file_num=2;allow_fallocate=false;"
-        + $"max_background_flushes=1;{WriteBuffer};{CompressionLevel};{ManifestLimit};{FilePerStore}";
+        + $"max_background_flushes=1;{WriteBuffer};{ManifestLimit};{FilePerStore}";
 
     /// <summary>The cores of the machine.</summary>
     public int Cores { get; init; } = Machine.Current.ProcessorCount;
@@ -66,6 +64,7 @@ internal sealed record RocksSettings(long CacheBytes, bool Compresses, bool IsLa
             [
                 // All levels have the same compression, so that a compaction never needs more space than its input takes.
                 ("compression", Compression),
+                ("compression_opts", CompressionOptions),
                 ("max_bytes_for_level_base", $"{(IsLazy ? 4 * firstLevelBytes : firstLevelBytes)}"),
                 ("max_bytes_for_level_multiplier", IsLazy ? "5" : "10"),
                 ("level0_file_num_compaction_trigger", $"{files}"),
@@ -94,10 +93,14 @@ internal sealed record RocksSettings(long CacheBytes, bool Compresses, bool IsLa
 
     private string Compression => Compresses ? "kZSTD" : "kNoCompression";
 
+    // With auto_skip, RocksDB tries only samples of the blocks while these do not shrink. A compaction may then expand a few blocks, so
+    // this needs ample space.
+    private string CompressionOptions => $"{{level=1;auto_skip={(IsLazy ? "true" : "false")}}}";
+
     /// <summary>The options for writing a file of a commit.</summary>
     /// <param name="isShortLived">Whether the file will soon be compacted. Its filter then stays whole, which is faster to check.</param>
     public string TextForFile(bool isShortLived) =>
-        $"compression={Compression};{CompressionLevel};"
+        $"compression={Compression};compression_opts={CompressionOptions};"
         + $"block_based_table_factory={{{Table};no_block_cache=true;partition_filters={(isShortLived ? "false" : "true")}}}";
 
     /// <summary>

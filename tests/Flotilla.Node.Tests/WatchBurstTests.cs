@@ -6,6 +6,7 @@ using static Flotilla.Simulation.WholeNodes.GatewayText;
 namespace Flotilla.Node.Tests;
 
 /// <summary>Watches of whole nodes and routers, while bursts of large values exceed the history of events.</summary>
+[Trait("Hazard", "125")]
 public sealed class WatchBurstTests
 {
     [SimulatedFact(Seeds = "1"), Slow]

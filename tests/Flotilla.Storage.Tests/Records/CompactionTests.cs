@@ -26,6 +26,8 @@ public sealed class CompactionTests : IDisposable
         var value = Encoding.ASCII.GetBytes(RandomNumberGenerator.GetString("ab", 100_000));
         using (var disk = Open(compresses: false))
         {
+            // With ample space, blocks may be skipped because of what their thread has written before, also in other tests.
+            disk.ReservedBytes = long.MaxValue / 2;
             Write(disk, value, 0, 2);
             Write(disk, value, 1, 3);
             disk.Compact([], [], CancellationToken.None);
@@ -43,6 +45,27 @@ public sealed class CompactionTests : IDisposable
         using var reopened = Open(compresses: true);
         Assert.Equal(value, reopened.Find([1]));
         Assert.InRange(reopened.MeasureCompression(), 0.12, 0.3);
+    }
+
+    [Fact]
+    public void Compression_resumes_after_values_that_do_not_shrink()
+    {
+        const int valueBytes = 4096;
+        const int count = 5000;
+        using var disk = Open(compresses: true);
+        disk.ReservedBytes = -100 * GiB;
+        WriteMany(prefix: 0, static () => RandomNumberGenerator.GetBytes(valueBytes));
+        var bytesBefore = disk.Bytes;
+        WriteMany(prefix: 1, static () => new byte[valueBytes]);
+        Assert.InRange(disk.Bytes - bytesBefore, 1, count * valueBytes / 4);
+
+        void WriteMany(byte prefix, Func<byte[]> nextValue) => disk.Commit(batch =>
+        {
+            for (var i = 0; i < count; i++)
+            {
+                batch.Put([prefix, (byte)(i >> 8), (byte)i], nextValue());
+            }
+        });
     }
 
     [Theory]

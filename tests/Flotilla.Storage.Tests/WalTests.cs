@@ -274,8 +274,11 @@ public sealed class WalTests
         // The batch buffer and the list of changes may double once. One object for each entry would exceed the limit.
         Assert.InRange(allocated, 0, 2_200_000);
         wal.Sync();
-        wal.Append(G, Workload.Persist(Workload.Entries(8001, 1, 4000, 150)));
-        var again = Workload.Persist(Workload.Entries(12001, 1, 4000, 150));
+
+        // This batch fits into the buffer that the log always keeps. Any garbage collection may free the larger one.
+        wal.Append(G, Workload.Persist(Workload.Entries(8001, 1, 1000, 150)));
+        var again = Workload.Persist(Workload.Entries(9001, 1, 1000, 150));
+        GC.Collect();
         before = GC.GetAllocatedBytesForCurrentThread();
         wal.Append(G, again);
         Assert.Equal(0, GC.GetAllocatedBytesForCurrentThread() - before);

@@ -1,7 +1,5 @@
 using System.Buffers;
 using System.Buffers.Binary;
-using System.Diagnostics;
-using System.IO.Compression;
 using Flotilla.Wire.Backups;
 
 namespace Flotilla.Backup.Format;
@@ -14,9 +12,7 @@ internal sealed class SectionWriter(ulong id, Func<ReadOnlyMemory<byte>, Cancell
     /// <summary>The longest chunk before compression. If it can't be compressed, it still fits into a frame.</summary>
     public const int ChunkBytes = 255 << 10;
 
-    private const int Quality = 2;
-    private const int WindowBits = 18;
-
+    private readonly ChunkEncoder _encoder = new();
     private readonly byte[] _chunk = new byte[ChunkBytes];
     private readonly byte[] _compressed = new byte[BackupFormat.MaxContentBytes];
     private readonly byte[] _length = new byte[sizeof(int)];
@@ -72,11 +68,7 @@ internal sealed class SectionWriter(ulong id, Func<ReadOnlyMemory<byte>, Cancell
             return default;
         }
 
-        if (!BrotliEncoder.TryCompress(_chunk.AsSpan(0, _chunkLength), _compressed, out var length, Quality, WindowBits))
-        {
-            throw new UnreachableException("A compressed chunk is longer than a frame.");
-        }
-
+        var length = _encoder.Encode(_chunk.AsSpan(0, _chunkLength), _compressed);
         _frame.ResetWrittenCount();
         _frames.Write(_frame, BackupFrameKind.Chunk, _compressed.AsSpan(0, length));
         _chunkLength = 0;

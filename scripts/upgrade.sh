@@ -7,6 +7,7 @@
 #
 # From 97d4b0d4 on, Redis clients also fill collections by scripts and transactions, and nodes are killed, so that each
 # release replays the other's logs. These clients may get the errors of an outage; all their values are checked.
+# The nodes then also hold three times as much data as their caches, which each release reads back and overwrites in turn.
 #
 #   scripts/upgrade.sh [COMMIT]          (default: 55de3327, the last release; the first is 1b6bace)
 #

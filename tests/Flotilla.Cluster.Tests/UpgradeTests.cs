@@ -24,21 +24,28 @@ public sealed class UpgradeTests(ITestOutputHelper output)
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(From is null && !Soak.IsOn ? 200 : 50);
 
     private CollectionLoad? _collections;
+    private BulkRecords? _bulk;
 
     [Fact]
     [Trait("Hazard", "70")]
     public async Task An_earlier_release_is_upgraded_one_node_at_a_time_and_back_without_a_client_error()
     {
         var earlier = Build(From ?? LastRelease);
-        await using var cluster = new TestCluster(3);
+        string[] isLater = ["-C", WorkTree.Root, "merge-base", "--is-ancestor", FirstWithScripts, From ?? LastRelease];
+        var hasScripts = Shell.Run("git", isLater).ExitCode == 0;
+
+        // The releases with scripts also keep records on disk, so their data may exceed the cache.
+        var exceedsCache = hasScripts && From is not null;
+        await using var cluster = new TestCluster(3, exceedsCache ? ["--memory", BulkRecords.SmallMemory] : []);
         foreach (var node in cluster.Nodes)
         {
             node.Program = earlier;
         }
 
-        string[] isLater = ["-C", WorkTree.Root, "merge-base", "--is-ancestor", FirstWithScripts, From ?? LastRelease];
-        var ports = Shell.Run("git", isLater).ExitCode == 0 ? RedisPorts.GiveTo(cluster) : null;
+        var ports = hasScripts ? RedisPorts.GiveTo(cluster) : null;
         await cluster.StartAsync();
+        _bulk = exceedsCache ? new BulkRecords(cluster.Options) : null;
+        await CheckAndOverwriteBulkAsync();
         await using var collections =
             ports is null ? null : new CollectionLoad(ports, Pause, node => cluster.Nodes[node].Program == earlier);
         _collections = collections;
@@ -156,6 +163,8 @@ public sealed class UpgradeTests(ITestOutputHelper output)
                         refused.Error);
                 }
             }
+
+            await CheckAndOverwriteBulkAsync();
         }
 
         var finished = cluster.Flotilla("upgrade", "finish");
@@ -163,8 +172,10 @@ public sealed class UpgradeTests(ITestOutputHelper output)
         Assert.True(finished.ExitCode == 0, finished.Error);
         await WritesGoOnAsync(load);
         await Task.WhenAll(cluster.Nodes.Select(static node => node.SaysAsync("has format level")));
+        await CheckAndOverwriteBulkAsync();
 
         await UpgradeRingAsync(cluster, load);
+        await (_bulk?.CheckAsync() ?? Task.CompletedTask);
 
         // An earlier release can no longer read the data or join the cluster, and says so.
         var back = cluster.Nodes[0];
@@ -206,6 +217,8 @@ public sealed class UpgradeTests(ITestOutputHelper output)
         Assert.Contains("1\tactive\t2\t5319\t", shown, StringComparison.Ordinal);
         Assert.Contains("3\tactive\t2\t6007\t", shown, StringComparison.Ordinal);
     }
+
+    private Task CheckAndOverwriteBulkAsync() => _bulk?.CheckAndOverwriteAsync() ?? Task.CompletedTask;
 
     private async Task WritesGoOnAsync(KeyedLoad load)
     {

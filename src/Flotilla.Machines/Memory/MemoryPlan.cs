@@ -29,8 +29,8 @@ public sealed record MemoryPlan(long Total)
     /// <summary>The most that the cache may take, even if more is free.</summary>
     public long MaxCache { get; init; } = Total;
 
-    /// <summary>The block cache of RocksDB. It needs little more than its indexes and filters.</summary>
-    public long RocksDb => MaxHeap / 16;
+    /// <summary>The block cache of RocksDB. Indexes and filters take about 1/300 of the size of records of 1 KiB.</summary>
+    public long RocksDb => MaxHeap / 12;
 
     /// <summary>The heap's guaranteed size: the cache never takes this memory, even while the heap is smaller.</summary>
     public long UsualHeap => Math.Min(BaseHeap + (Total / 10), HeapAndCache - SmallCache);
@@ -59,7 +59,7 @@ public sealed record MemoryPlan(long Total)
     private long SmallCache => Math.Max(HeapAndCache / 16, (HeapAndCache - LeastHeap) / 3);
 
     /// <summary>The plan in which the heap and the cache share the given number of bytes, and the heap may take all of them.</summary>
-    public static MemoryPlan Around(long heap) => new(heap + (heap / 16) + WholeProgram) { MaxHeap = heap };
+    public static MemoryPlan Around(long heap) => new(heap + (heap / 12) + WholeProgram) { MaxHeap = heap };
 
     /// <summary>The accounts for what the process takes now. The cache gets what the other accounts leave.</summary>
     /// <param name="heap">The RAM of the heap, with its garbage.</param>

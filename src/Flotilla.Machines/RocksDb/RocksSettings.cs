@@ -15,15 +15,27 @@ internal sealed record RocksSettings(long CacheBytes, bool Compresses, bool IsLa
     /// <summary>More than the largest lazy compaction writes: 64 checkpoints of 48 MiB, and a first level of 1 GiB.</summary>
     private const long LazyCompactionBytes = 4L << 30;
 
+    private const long MaxLazyFirstLevelBytes = 1L << 30;
+    private const int MaxFirstLevelSteps = 12;
+    private const int LazyLevelGrowth = 6;
+
     // Indexes are partitioned, and the restart interval makes them smaller, so that more of them fit into the block cache. The format is
     // pinned, so that a later library writes nothing that this one can't read.
-    private const string Table =
-        "format_version=6;filter_policy=bloomfilter:10;index_type=kTwoLevelIndexSearch;index_block_restart_interval=16";
+    private const string Table = "format_version=6;index_type=kTwoLevelIndexSearch;index_block_restart_interval=16";
+
+    private const string Filter = "filter_policy=bloomfilter:10;partition_filters=true";
+
+    // A read checks the filters of dozens of new files, and each false positive reads the disk. So these filters have more bits per key.
+    private const string FilterOfNewFile = "filter_policy=bloomfilter:14;partition_filters=false";
 
     // Indexes and partitioned filters are kept in the block cache, so that memory does not grow with the data. The whole filters of the
-    // files that await their first compaction are pinned there, because every read checks all of them.
+    // files that await their first compaction are pinned there, because every read checks all of them. So are the small
+    // indexes of each file's partitions.
     private const string Caching =
-        "partition_filters=true;cache_index_and_filter_blocks=true;metadata_cache_options={unpartitioned_pinning=kFlushedAndSimilar}";
+        "cache_index_and_filter_blocks=true;metadata_cache_options={top_level_index_pinning=kAll;unpartitioned_pinning=kFlushedAndSimilar}";
+
+    // Data blocks may displace indexes and filters only from a tenth of the block cache. Hot records are in the node's own cache anyway.
+    private const string IndexesFirst = "high_pri_pool_ratio=0.9";
 
     // Nothing is ever written to this buffer, so it takes no memory. But RocksDB pins filters only for files of up to 1.5 times its size.
     private const string WriteBuffer = "write_buffer_size=67108864";
@@ -37,7 +49,7 @@ internal sealed record RocksSettings(long CacheBytes, bool Compresses, bool IsLa
     private const string FilePerStore = "sst_partitioner_factory={id=SstPartitionerFixedPrefixFactory;length=4}";
 
     private const string Fixed =
-        "create_if_missing=true;target_file_size_base=16777216;max_compaction_bytes=268435456;"
+        "create_if_missing=true;max_compaction_bytes=268435456;"
         + "max_file_opening_threads=1;skip_stats_update_on_db_open=true;stats_dump_period_sec=0;stats_persist_period_sec=0;"
         + "info_log_level=WARN_LEVEL;max_log_file_size=1048576;keep_log_file_num=2;allow_fallocate=false;"
         + $"max_background_flushes=1;{WriteBuffer};{ManifestLimit};{FilePerStore}";
@@ -56,17 +68,17 @@ internal sealed record RocksSettings(long CacheBytes, bool Compresses, bool IsLa
     {
         get
         {
-            // New files overlap all of level 1, so each compaction of new files rewrites that whole level. A node with little memory
-            // writes small files, so it gets a small level 1, which keeps the cost of these rewrites in proportion.
-            var firstLevelBytes = Math.Clamp(4 * CacheBytes, 32 << 20, 256 << 20);
             var files = IsLazy ? 24 : 8;
             return
             [
                 // All levels have the same compression, so that a compaction never needs more space than its input takes.
                 ("compression", Compression),
                 ("compression_opts", CompressionOptions),
-                ("max_bytes_for_level_base", $"{(IsLazy ? 4 * firstLevelBytes : firstLevelBytes)}"),
-                ("max_bytes_for_level_multiplier", IsLazy ? "5" : "10"),
+
+                // Fewer files make reads faster: beyond a quarter of max_open_files, each read must look its files up under a lock.
+                ("target_file_size_base", $"{(IsLazy ? 64 : 16) << 20}"),
+                ("max_bytes_for_level_base", $"{(IsLazy ? LazyFirstLevelBytes : FirstLevelBytes)}"),
+                ("max_bytes_for_level_multiplier", $"{(IsLazy ? LazyLevelGrowth : 10)}"),
                 ("level0_file_num_compaction_trigger", $"{files}"),
                 ("level0_slowdown_writes_trigger", $"{files + 16}"),
                 ("level0_stop_writes_trigger", $"{files + 40}"),
@@ -87,9 +99,16 @@ internal sealed record RocksSettings(long CacheBytes, bool Compresses, bool IsLa
             // Only one compaction at a time can take the new files, so its keys are divided among threads too (subcompactions).
             var changeable = string.Join(';', Changeable.Select(static option => $"{option.Name}={option.Value}"));
             return $"{Fixed};{changeable};max_open_files={maxOpenFiles};max_background_compactions={ParallelCompactions};"
-                + $"max_subcompactions={Threads};block_based_table_factory={{{Table};{Caching};block_cache={CacheBytes}}}";
+                + $"max_subcompactions={Threads};"
+                + $"block_based_table_factory={{{Table};{Filter};{Caching};block_cache={{capacity={CacheBytes};{IndexesFirst}}}}}";
         }
     }
+
+    // New files overlap all of level 1, so each compaction of new files rewrites that whole level. A node with little memory writes small
+    // files, so it gets a small level 1, which keeps the cost of these rewrites in proportion.
+    private long FirstLevelBytes => Math.Clamp(3 * CacheBytes, 32 << 20, 256 << 20);
+
+    private long LazyFirstLevelBytes { get; init; }
 
     private string Compression => Compresses ? "kZSTD" : "kNoCompression";
 
@@ -101,7 +120,7 @@ internal sealed record RocksSettings(long CacheBytes, bool Compresses, bool IsLa
     /// <param name="isShortLived">Whether the file will soon be compacted. Its filter then stays whole, which is faster to check.</param>
     public string TextForFile(bool isShortLived) =>
         $"compression={Compression};compression_opts={CompressionOptions};"
-        + $"block_based_table_factory={{{Table};no_block_cache=true;partition_filters={(isShortLived ? "false" : "true")}}}";
+        + $"block_based_table_factory={{{Table};no_block_cache=true;{(isShortLived ? FilterOfNewFile : Filter)}}}";
 
     /// <summary>
     /// These settings, with lazy compactions if the disk has ample space for them and for the garbage that they leave. Each parallel
@@ -113,8 +132,12 @@ internal sealed record RocksSettings(long CacheBytes, bool Compresses, bool IsLa
     {
         // Becoming lazy takes twice the space of staying lazy, so that the settings do not flap.
         var neededBytes = LazyCompactionBytes + (fileBytes / 4);
+
+        // A larger level 1 saves a further level, but it may be all garbage. So it grows with the database, in steps to keep changes rare.
+        var steps = Math.Min(1 + (fileBytes / LazyLevelGrowth / FirstLevelBytes), MaxFirstLevelSteps);
         return this with
         {
+            LazyFirstLevelBytes = Math.Min(steps * FirstLevelBytes, MaxLazyFirstLevelBytes),
             IsLazy = spareBytes >= (IsLazy ? neededBytes : 2 * neededBytes),
             ParallelCompactions = (int)Math.Clamp(1 + ((spareBytes - neededBytes) / IRecordDisk.CompactionBytes), 1, Threads),
         };

@@ -24,10 +24,10 @@ public sealed class HeapLimitTests
 
     [Theory]
     [InlineData(null, 16_384, 14_745, 16_384, 8192)] // a machine
-    [InlineData(20_000, 16_384, 14_745, 16_384, 13_681)]
-    [InlineData(4096, 16_384, 14_745, 4096, 3198)]
+    [InlineData(20_000, 16_384, 14_745, 16_384, 13_425)]
+    [InlineData(4096, 16_384, 14_745, 4096, 3134)]
     [InlineData(null, 3072, 3686.4, 4096, 2730)] // a container
-    [InlineData(null, 1024, 14_745, 1224, 741)] // a configured heap limit
+    [InlineData(null, 1024, 14_745, 1245, 739)] // a configured heap limit
     public void The_cache_takes_most_of_a_limit_but_only_half_of_a_machine(
         int? flagMiB, long availableMiB, double markMiB, long totalMiB, long cacheMiB)
     {
@@ -37,8 +37,8 @@ public sealed class HeapLimitTests
 
     [Theory]
     [InlineData(null, 4096, 4096, 2730)]
-    [InlineData(8192, 4096, 4096, 3198)]
-    [InlineData(4096, 8192, 4096, 3198)]
+    [InlineData(8192, 4096, 4096, 3134)]
+    [InlineData(4096, 8192, 4096, 3134)]
     [InlineData(null, 20_000, 16_384, 8192)]
     public void The_throttling_limit_of_a_control_group_counts_like_the_limit_of_a_container(
         int? flagMiB, long highMiB, long totalMiB, long cacheMiB)
@@ -49,7 +49,7 @@ public sealed class HeapLimitTests
     }
 
     [Theory]
-    [InlineData(512, 150)]
+    [InlineData(512, 157)]
     [InlineData(512, 220)]
     [InlineData(512, 280)]
     [InlineData(4096, 900)]

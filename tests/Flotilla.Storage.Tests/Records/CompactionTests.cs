@@ -140,6 +140,14 @@ public sealed class CompactionTests : IDisposable
         Assert.Equal(isLazy, new RocksSettings(MiB, Compresses: true, wasLazy).ForSpace(spareGiB * GiB, fileBytes: 100 * GiB).IsLazy);
 
     [Theory]
+    [InlineData(10, 0, 32), InlineData(10, 1, 192), InlineData(10, 100, 384), InlineData(1000, 1, 256), InlineData(1000, 100, 1024)]
+    public void The_first_level_of_lazy_compactions_grows_with_the_records_up_to_a_limit(int cacheMiB, int fileGiB, int levelMiB)
+    {
+        var settings = new RocksSettings(cacheMiB * MiB, Compresses: true, IsLazy: true).ForSpace(1000 * GiB, fileGiB * GiB);
+        Assert.Contains(("max_bytes_for_level_base", $"{levelMiB * MiB}"), settings.Changeable);
+    }
+
+    [Theory]
     [InlineData(1, 200, 1), InlineData(2, 200, 1), InlineData(8, 200, 4), InlineData(64, 200, 8), InlineData(64, 22, 2)]
     public void Compaction_threads_follow_the_cores_and_the_memory(int cores, int cacheMiB, int threads) =>
         Assert.Equal(threads, new RocksSettings(cacheMiB * MiB, Compresses: true, IsLazy: true) { Cores = cores }.Threads);

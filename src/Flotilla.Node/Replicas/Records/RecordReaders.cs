@@ -191,16 +191,16 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
 
         job.Value.Reads = reads[executed..];
         Interlocked.Add(ref _unusedBytes, bytes);
-        hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, _) =>
+        var answers = LoopInput.ForAct(hosted, (replica, _) =>
         {
             foreach (var read in reads[..executed])
             {
                 replica.RecordsFetched(read);
             }
-        }));
+        });
 
-        // This is a separate input because the one above is dropped if the replica is gone, and the bytes must be released in any case.
-        hosted.Loop.Inbox.Post(LoopInput.ForRun(() => DispatchJobs(bytes)));
+        // The answers are dropped if the replica is gone, so a separate input releases their bytes.
+        hosted.Loop.Inbox.Post(answers, LoopInput.ForRun(() => DispatchJobs(bytes)));
         if (executed == reads.Count)
         {
             End(job);

@@ -1,7 +1,5 @@
 using System.Runtime.InteropServices;
 using Flotilla.Calls.Sessions;
-using Flotilla.Contracts.Calls;
-using Flotilla.Raft;
 using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 
@@ -20,11 +18,11 @@ namespace Flotilla.Calls;
 /// <item>The writes for a shard are sent either all as a batch or all as calls, so they arrive in order.</item>
 /// </list>
 /// </remarks>
-/// <param name="book">The sessions of this process.</param>
+/// <param name="books">The sessions of this process.</param>
 /// <param name="terms">The settings that all commands share, such as the deadline. Its command is ignored.</param>
 /// <param name="inDoubt">Another process may have executed earlier attempts of the writes.</param>
 /// <param name="expected">The expected number of commands.</param>
-public sealed class CallBatch(SessionBook book, ReplicaRequest terms, bool inDoubt, int expected)
+public sealed class CallBatch(SessionBooks books, ReplicaRequest terms, bool inDoubt, int expected)
 {
     private readonly List<ShardBatch> _shards = [];
 
@@ -34,7 +32,7 @@ public sealed class CallBatch(SessionBook book, ReplicaRequest terms, bool inDou
     /// <summary>The number of commands.</summary>
     public int Count => _entries.Count;
 
-    /// <summary>After <see cref="Begin"/>: the attempts to make.</summary>
+    /// <summary>The writes, by shard. After <see cref="TakeCalls"/>, only the batches that have begun remain.</summary>
     public IReadOnlyList<ShardBatch> Shards => _shards;
 
     /// <summary>Adds a command.</summary>
@@ -45,7 +43,7 @@ public sealed class CallBatch(SessionBook book, ReplicaRequest terms, bool inDou
     {
         if (command.IsRead)
         {
-            _entries.Add((null, 0, new ReadCall(book.Targets, terms with { Command = command })));
+            _entries.Add((null, 0, new ReadCall(books.Targets, terms with { Command = command })));
             return;
         }
 
@@ -54,19 +52,10 @@ public sealed class CallBatch(SessionBook book, ReplicaRequest terms, bool inDou
     }
 
     /// <summary>
-    /// Chooses targets and write identities for the <see cref="Shards"/>. Returns the calls of all other commands, in order.
+    /// Call this after <see cref="ShardBatch.Begin"/> of all <see cref="Shards"/>. Returns the calls of all other commands, in order.
     /// </summary>
-    public IReadOnlyList<ClientCall> Begin(Instant now)
+    public IReadOnlyList<ClientCall> TakeCalls()
     {
-        // Writes that may have been executed before are never batched, because only a call can handle that case.
-        if (!inDoubt)
-        {
-            foreach (var batch in _shards)
-            {
-                batch.Begin(book, now);
-            }
-        }
-
         // The writes of a batch that could not begin are sent as individual calls.
         _shards.RemoveAll(static shard => !shard.HasBegun);
         List<ClientCall>? calls = null;
@@ -74,7 +63,7 @@ public sealed class CallBatch(SessionBook book, ReplicaRequest terms, bool inDou
         {
             if (entry.Shard is { HasBegun: false } shard)
             {
-                entry.Call = new WriteCall(book, shard.RequestOf(entry.Position), inDoubt);
+                entry.Call = new WriteCall(shard.Book, shard.RequestOf(entry.Position), inDoubt);
             }
 
             if (entry.Call is { } call)
@@ -88,30 +77,20 @@ public sealed class CallBatch(SessionBook book, ReplicaRequest terms, bool inDou
     }
 
     /// <summary>
-    /// Call this once all <see cref="Shards"/> have their outcomes. Returns a call for each write without a result, in order, with the
-    /// outcome to pass to its <see cref="ClientCall.Answered"/>. Null if all writes have results.
+    /// Call this after <see cref="ShardBatch.End"/> of all <see cref="Shards"/>. Returns a call for each write without a result, in order,
+    /// with the outcome to pass to its <see cref="ClientCall.Answered"/>. Null if all writes have results.
     /// </summary>
-    public List<(ClientCall Call, Outcome Outcome)>? Answered()
+    public List<(ClientCall Call, Outcome Outcome)>? TakeUnfinished()
     {
         List<(ClientCall, Outcome)>? unfinished = null;
         foreach (ref var entry in CollectionsMarshal.AsSpan(_entries))
         {
-            if (entry.Shard is not { HasBegun: true } shard)
+            var position = entry.Position;
+            if (entry.Shard is { HasBegun: true } shard && !shard.HasResult(position))
             {
-                continue;
-            }
-
-            ref readonly var outcome = ref shard.Outcomes[entry.Position];
-            var ticket = shard.TicketOf(entry.Position);
-            if (Answers.SaidIn(in outcome) == Said.Result)
-            {
-                ticket.End();
-            }
-            else
-            {
-                entry.Call = WriteCall.AfterAttempt(book, shard.RequestOf(entry.Position), in shard.Target, ticket);
+                entry.Call = WriteCall.AfterAttempt(shard.Book, shard.RequestOf(position), in shard.Target, shard.TicketOf(position));
                 unfinished ??= [];
-                unfinished.Add((entry.Call, outcome));
+                unfinished.Add((entry.Call, shard.Outcomes[position]));
             }
         }
 
@@ -138,7 +117,7 @@ public sealed class CallBatch(SessionBook book, ReplicaRequest terms, bool inDou
 
         // Preallocate for 1.5 times the commands that an even distribution would give this shard, which is usually enough.
         var expectedWrites = shards > 1 ? Math.Max(1, _entries.Capacity * 3 / 2 / shards) : _entries.Capacity;
-        _shards.Add(new ShardBatch(shard, terms.Forward, terms.Deadline, expectedWrites));
+        _shards.Add(new ShardBatch(shard, books.Of(shard), terms.Forward, terms.Deadline, expectedWrites) { IsInDoubt = inDoubt });
         return _shards[^1];
     }
 }

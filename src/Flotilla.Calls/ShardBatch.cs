@@ -1,5 +1,6 @@
 using System.Runtime.InteropServices;
 using Flotilla.Calls.Sessions;
+using Flotilla.Contracts.Calls;
 using Flotilla.Raft;
 using Flotilla.Shards.Requests;
 using Flotilla.Topology;
@@ -22,13 +23,17 @@ public sealed class ShardBatch
     private int _writesWithoutName; // The number of writes that need a sequence number.
     private bool _hasRegisterNames; // A write has an identity for the leaderless modes, which only a call of its own can handle.
 
-    internal ShardBatch(ShardId shard, bool forwards, Instant deadline, int expected)
+    internal ShardBatch(ShardId shard, SessionBook book, bool forwards, Instant deadline, int expected)
     {
         Shard = shard;
+        Book = book;
         _forwards = forwards;
         _deadline = deadline;
         _commands = new(expected);
     }
+
+    /// <summary>The sessions that <see cref="Begin"/> and <see cref="End"/> use.</summary>
+    public SessionBook Book { get; }
 
     /// <summary>Where to send the writes.</summary>
     public ref readonly Target Target => ref _target;
@@ -40,6 +45,9 @@ public sealed class ShardBatch
     public Span<Outcome> Outcomes => _outcomes;
 
     internal ShardId Shard { get; }
+
+    /// <summary>Another process may have executed earlier attempts. Only a call can handle that, so the batch does not begin.</summary>
+    internal bool IsInDoubt { get; init; }
 
     /// <summary><see cref="Begin"/> has succeeded, so the writes have a target and names.</summary>
     internal bool HasBegun => _outcomes.Length > 0;
@@ -60,18 +68,18 @@ public sealed class ShardBatch
     /// Chooses the target and names the writes. <see cref="HasBegun"/> stays false if the writes cannot go as a batch: the shard is
     /// unreachable or in a leaderless mode, the slot has moved, or no session has enough free space.
     /// </summary>
-    internal void Begin(SessionBook book, Instant now)
+    public void Begin(Instant now)
     {
-        _target = book.Targets.Choose(RequestOf(0), default, attempt: 0);
+        _target = Book.Targets.Choose(RequestOf(0), default, attempt: 0);
         var reachesLogOfShard = _target.IsReachable && !_target.IsOpen && _target.Route!.Shard == Shard;
-        if (_hasRegisterNames || !reachesLogOfShard)
+        if (IsInDoubt || _hasRegisterNames || !reachesLogOfShard)
         {
             return;
         }
 
         if (_writesWithoutName > 0)
         {
-            _session = book.Of(Shard).WithSpaceFor(_writesWithoutName, now);
+            _session = Book.Of(Shard).WithSpaceFor(_writesWithoutName, now);
             if (_session is null)
             {
                 return;
@@ -88,6 +96,21 @@ public sealed class ShardBatch
 
         _outcomes = new Outcome[_commands.Count];
     }
+
+    /// <summary>Releases the sequence numbers of the writes that have a result. Call it once, when all outcomes are filled in.</summary>
+    public void End()
+    {
+        for (var position = 0; position < _outcomes.Length; position++)
+        {
+            if (HasResult(position))
+            {
+                TicketOf(position).End();
+            }
+        }
+    }
+
+    /// <summary>Whether the shard has executed a write, so that it needs no further attempt.</summary>
+    internal bool HasResult(int position) => Answers.SaidIn(in _outcomes[position]) == Said.Result;
 
     /// <summary>A write's place in the session; default for one with an idempotency key.</summary>
     internal Ticket TicketOf(int position) =>

@@ -73,6 +73,9 @@ public sealed class WriteCall : ClientCall
         }
     }
 
+    /// <summary>The sessions that this call uses. No two steps that use the same book may run at the same time.</summary>
+    public SessionBook Book => _book;
+
     /// <summary>An earlier attempt may have been executed.</summary>
     public bool IsInDoubt => _doubt is not null;
 

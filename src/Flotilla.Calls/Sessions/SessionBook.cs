@@ -25,6 +25,9 @@ public sealed class SessionBook(ITargets targets, double openingMs, ulong seed, 
     private SplitMix64 _random = new(seed);
     private bool _closed;
 
+    /// <summary>The position of this book in its <see cref="SessionBooks"/>.</summary>
+    public int Number { get; internal init; }
+
     /// <summary>Chooses where attempts are sent.</summary>
     public ITargets Targets => targets;
 

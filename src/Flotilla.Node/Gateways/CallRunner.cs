@@ -8,12 +8,13 @@ namespace Flotilla.Node.Gateways;
 /// <summary>
 /// Drives client calls to their end. A <see cref="ClientCall"/> is a state machine without I/O. Each of its steps says what to do next:
 /// send an attempt to a replica, wait, or finish. This class does the sending and waiting. Thread-safe; never throws.
-/// <para>Writes use client sessions, by which shards recognize a retry. Housekeeping is the opening and closing of these sessions. All
-/// writes share the <see cref="SessionBook"/>, so their steps run under one lock.</para>
+/// <para>Writes use client sessions, by which shards recognize a retry. Housekeeping is the opening and closing of these sessions. The
+/// steps of a write run under the lock of its <see cref="SessionBook"/>. There is one book for the shards of each event loop, so writes to
+/// different loops share no lock.</para>
 /// </summary>
-internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDisposable
+internal sealed class CallRunner(SessionBooks books, IReplicas replicas) : IDisposable
 {
-    private readonly Lock _gate = new();
+    private readonly Lock[] _gates = [.. books.All.Select(static _ => new Lock())]; // By the number of the book.
     private readonly CancellationTokenSource _ended = new();
     private TaskCompletionSource _sessionChanged = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
@@ -29,20 +30,19 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
     /// <param name="sessionChanged">Completes when a session is next opened or closed.</param>
     public Step Advance(ClientCall call, in Outcome? outcome, out Task sessionChanged)
     {
-        if (call is ReadCall)
+        sessionChanged = NextSessionChange;
+        if (call is not WriteCall { Book: var book })
         {
-            sessionChanged = Task.CompletedTask; // Reads need no session.
-            return NextStep(call, in outcome, Now);
+            return NextStep(call, in outcome, Now); // Only writes have sessions.
         }
 
-        lock (_gate)
+        lock (_gates[book.Number])
         {
             // During shutdown, Now is far in the future, so that every deadline has passed. But a call that opens a session may have been
             // created from that Now, with an even later deadline. Such a call is given its own deadline as the time.
             var now = HasEnded && call.Deadline > Now ? call.Deadline : Now;
             var step = NextStep(call, in outcome, now);
-            _ = Housekeep();
-            sessionChanged = _sessionChanged.Task;
+            _ = Housekeep(book);
             return step;
         }
     }
@@ -73,13 +73,8 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
     /// </summary>
     public async Task RunAsync(CallBatch batch)
     {
-        IReadOnlyList<ClientCall> calls;
-        lock (_gate)
-        {
-            calls = batch.Begin(Now);
-            _ = Housekeep();
-        }
-
+        WithEachBook(batch.Shards, static (shard, now) => shard.Begin(now));
+        var calls = batch.TakeCalls();
         var attempts = RequestTogether(batch.Shards);
         var others = calls.Count > 0 ? RunTogetherAsync(calls) : Task.CompletedTask; // The commands that are in no shard's batch.
         for (var i = attempts.Length - 1; i >= 0; i--)
@@ -87,13 +82,8 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
             _ = await attempts[i];
         }
 
-        List<(ClientCall Call, Outcome Outcome)>? unfinished;
-        lock (_gate)
-        {
-            unfinished = batch.Answered();
-        }
-
-        if (unfinished is not null)
+        WithEachBook(batch.Shards, static (shard, _) => shard.End());
+        if (batch.TakeUnfinished() is { } unfinished)
         {
             var steps = Enumerable.Repeat(Step.Send, unfinished.Count).ToArray();
             var unfinishedCalls = unfinished.ConvertAll(static attempt => attempt.Call);
@@ -106,11 +96,17 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
     /// <summary>Closes the sessions, for at most <paramref name="timeout"/>. Sessions that are still open then expire.</summary>
     public Task CloseSessionsAsync(TimeSpan timeout)
     {
-        lock (_gate)
+        List<Task> closings = [];
+        foreach (var book in books.All)
         {
-            book.Close(NodeClock.Now.PlusMs(timeout.TotalMilliseconds));
-            return Task.WhenAll(Housekeep());
+            lock (_gates[book.Number])
+            {
+                book.Close(NodeClock.Now.PlusMs(timeout.TotalMilliseconds));
+                closings.AddRange(Housekeep(book));
+            }
         }
+
+        return Task.WhenAll(closings);
     }
 
     /// <summary>Ends every call without an answer at its next pause, because no attempt will get an answer any more.</summary>
@@ -128,6 +124,9 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
 
     // When the process stops, every deadline counts as passed.
     private Instant Now => HasEnded ? new Instant(long.MaxValue / 2) : NodeClock.Now;
+
+    // Read it before a step. Otherwise the session that the step waits for could be opened in between, and the call would miss that.
+    private Task NextSessionChange => Volatile.Read(ref _sessionChanged).Task;
 
     private static Step NextStep(ClientCall call, in Outcome? outcome, Instant now)
     {
@@ -178,17 +177,52 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
     // Steps each call that is not done. Returns true if some call is ready to be sent, or if no call has to wait.
     private bool AdvanceAll(IReadOnlyList<ClientCall> calls, Step[] steps, out Task sessionChanged)
     {
-        lock (_gate)
+        sessionChanged = NextSessionChange;
+        StepEach(calls, (i, now) => steps[i] = steps[i] == Step.Done ? Step.Done : calls[i].Next(now));
+        return steps.Contains(Step.Send) || !steps.Contains(Step.Wait);
+    }
+
+    /// <summary>
+    /// Runs a step for the index of each call. The writes of one book are stepped without releasing its lock. Otherwise a session could
+    /// open in between, and a write could overtake an earlier one that waits for this session.
+    /// </summary>
+    private void StepEach(IReadOnlyList<ClientCall> calls, Action<int, Instant> step)
+    {
+        StepCallsOf(book: null);
+        foreach (var book in calls.OfType<WriteCall>().Select(static write => write.Book).Distinct())
+        {
+            lock (_gates[book.Number])
+            {
+                StepCallsOf(book);
+                _ = Housekeep(book);
+            }
+        }
+
+        void StepCallsOf(SessionBook? book)
         {
             var now = Now;
-            for (var i = 0; i < steps.Length; i++)
+            for (var i = 0; i < calls.Count; i++)
             {
-                steps[i] = steps[i] == Step.Done ? Step.Done : calls[i].Next(now);
+                if ((calls[i] as WriteCall)?.Book == book)
+                {
+                    step(i, now);
+                }
             }
+        }
+    }
 
-            _ = Housekeep();
-            sessionChanged = _sessionChanged.Task;
-            return steps.Contains(Step.Send) || !steps.Contains(Step.Wait);
+    /// <summary>Runs a step of each shard's batch, under the lock of its book.</summary>
+    private void WithEachBook(IReadOnlyList<ShardBatch> shards, Action<ShardBatch, Instant> step)
+    {
+        var now = Now;
+        for (var i = 0; i < shards.Count; i++)
+        {
+            var book = shards[i].Book;
+            lock (_gates[book.Number])
+            {
+                step(shards[i], now);
+                _ = Housekeep(book);
+            }
         }
     }
 
@@ -240,19 +274,8 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
     }
 
     /// <summary>Gives each call that has made an attempt its outcome, and stores the call's next step.</summary>
-    private void ApplyOutcomes(IReadOnlyList<ClientCall> calls, Step[] steps, Outcome?[] outcomes)
-    {
-        lock (_gate)
-        {
-            var now = Now;
-            for (var i = 0; i < steps.Length; i++)
-            {
-                steps[i] = steps[i] == Step.Send ? NextStep(calls[i], in outcomes[i], now) : steps[i];
-            }
-
-            _ = Housekeep();
-        }
-    }
+    private void ApplyOutcomes(IReadOnlyList<ClientCall> calls, Step[] steps, Outcome?[] outcomes) =>
+        StepEach(calls, (i, now) => steps[i] = steps[i] == Step.Send ? NextStep(calls[i], in outcomes[i], now) : steps[i]);
 
     /// <summary>Runs the calls of one key one after the other, and those of different keys in parallel.</summary>
     private Task RunByKeyAsync(IEnumerable<ClientCall> calls) =>
@@ -271,8 +294,8 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
         return UntilAsync(call.WaitsForSession ? Waits.Any(routeChanged, sessionChanged) : routeChanged, call.WaitMs);
     }
 
-    /// <summary>Opens and closes sessions that are due. Call it under the lock.</summary>
-    private IReadOnlyList<Task> Housekeep()
+    /// <summary>Opens and closes sessions that are due. Call it under the book's lock.</summary>
+    private IReadOnlyList<Task> Housekeep(SessionBook book)
     {
         List<Task>? begun = null;
         while (book.TakeDue() is { } call)
@@ -291,10 +314,6 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
             NodeMetrics.SessionsOpened.Add(1);
         }
 
-        lock (_gate)
-        {
-            _sessionChanged.SetResult();
-            _sessionChanged = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
-        }
+        Interlocked.Exchange(ref _sessionChanged, new(TaskCreationOptions.RunContinuationsAsynchronously)).SetResult();
     }
 }

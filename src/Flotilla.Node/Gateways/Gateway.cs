@@ -35,7 +35,7 @@ internal sealed class Gateway : IGateway, IDisposable
     private readonly ClusterState _cluster;
     private readonly ClusterStatusSource _statusSource;
     private readonly Targets _targets;
-    private readonly SessionBook _book;
+    private readonly SessionBooks _books;
     private readonly CallRunner _runner;
     private readonly TimeSpan _defaultTimeout;
     private readonly ILogger _log;
@@ -51,10 +51,10 @@ internal sealed class Gateway : IGateway, IDisposable
         _cluster = cluster;
         _defaultTimeout = defaultTimeout;
         _targets = new Targets(new KnownCluster(cluster, transport));
-        _book = new SessionBook(_targets, defaultTimeout.TotalMilliseconds, (ulong)Machine.Current.Random.NextInt64());
-        _runner = new CallRunner(_book, new ReachableReplicas(transport));
+        _books = new SessionBooks(loops, _targets, defaultTimeout.TotalMilliseconds, (ulong)Machine.Current.Random.NextInt64());
+        _runner = new CallRunner(_books, new ReachableReplicas(transport));
         Probes = new ShardProbes(cluster, transport, _targets, _runner, Meter, defaultTimeout, loops);
-        Coordinator = new Coordinator(cluster, _book, _runner, Probes);
+        Coordinator = new Coordinator(cluster, _books, _runner, Probes);
     }
 
     /// <inheritdoc/>
@@ -222,7 +222,7 @@ internal sealed class Gateway : IGateway, IDisposable
     private CallBatch NextBatch(BatchRun run, in ReplicaRequest template, out Command? transaction)
     {
         var table = _cluster.Table;
-        var batch = new CallBatch(_book, template, run.Options.IsRetry, run.BeginPart(MaxTogether));
+        var batch = new CallBatch(_books, template, run.Options.IsRetry, run.BeginPart(MaxTogether));
         transaction = null;
         for (; batch.Count < MaxTogether && run.HasNext(); run.Next++)
         {
@@ -386,7 +386,9 @@ internal sealed class Gateway : IGateway, IDisposable
     {
         var isRead = command.IsRead;
         var request = new ReplicaRequest(command, default, isRead && options.Stale, options.Forward, DeadlineOf(began, options));
-        return isRead ? new ReadCall(_targets, in request) : new WriteCall(_book, in request, options.IsRetry);
+        return isRead
+            ? new ReadCall(_targets, in request)
+            : new WriteCall(_books.Of(_cluster.Table.Of(command.Key.Span)?.Shard ?? default), in request, options.IsRetry);
     }
 
     private Instant DeadlineOf(Instant began, CallOptions options) =>

@@ -4,36 +4,37 @@ using Flotilla.Node.Gateways;
 using Flotilla.Raft;
 using Flotilla.Shards.Requests;
 using Flotilla.Testing;
+using Flotilla.Topology;
 
 namespace Flotilla.Node.Tests.Parts;
 
 /// <summary>The parts of a gateway that retry writes, in front of a test's fake shards.</summary>
 internal sealed class FakeGateway : IDisposable
 {
-    private readonly SessionBook _book;
+    private readonly SessionBooks _books;
 
     public FakeGateway(FakeShards shards)
     {
         var replicas = new Replicas(shards);
-        _book = new SessionBook(replicas, openingMs: 5000, seed: 1);
-        Runner = new CallRunner(_book, replicas);
+        _books = new SessionBooks(count: 2, replicas, openingMs: 5000, seed: 1);
+        Runner = new CallRunner(_books, replicas);
     }
 
     public CallRunner Runner { get; }
 
     public async Task<Outcome> RunAsync(Command command, int timeoutMs)
     {
-        var call = new WriteCall(_book, Requested(command, timeoutMs));
+        var call = new WriteCall(_books.Of(ShardOf(command)), Requested(command, timeoutMs));
         await Runner.RunAsync(call);
         return call.Outcome;
     }
 
     public async Task<Outcome[]> RunAsync(IEnumerable<Command> commands, int timeoutMs)
     {
-        var batch = new CallBatch(_book, Requested(default, timeoutMs), inDoubt: false, expected: 1);
+        var batch = new CallBatch(_books, Requested(default, timeoutMs), inDoubt: false, expected: 1);
         foreach (var command in commands)
         {
-            batch.Add(in command, _book.Targets.Choose(Requested(command, timeoutMs), default, 0).Route!.Shard, shards: 1);
+            batch.Add(in command, ShardOf(command), shards: 1);
         }
 
         await Runner.RunAsync(batch);
@@ -44,6 +45,8 @@ internal sealed class FakeGateway : IDisposable
 
     private static ReplicaRequest Requested(Command command, int timeoutMs) =>
         new(command, default, Stale: false, Forward: true, NodeClock.Now.PlusMs(timeoutMs));
+
+    private ShardId ShardOf(Command command) => _books.Targets.Choose(Requested(command, timeoutMs: 1), default, 0).Route!.Shard;
 
     /// <summary>Adds what ends the pauses of calls: there is always news of the leader, and never of the routing table.</summary>
     private sealed class Replicas(FakeShards shards) : ITargets, IReplicas

@@ -20,10 +20,10 @@ namespace Flotilla.Node.Gateways.Transactions;
 /// keeps other parts off the anchor's keys until the Decide. A Recall asks the anchor for the result of an earlier attempt.</para>
 /// </summary>
 /// <param name="cluster">Says which shard has a key.</param>
-/// <param name="book">Provides the session that identifies a Decide without an idempotency key.</param>
+/// <param name="books">Provide the session that identifies a Decide without an idempotency key.</param>
 /// <param name="runner">Runs the calls.</param>
 /// <param name="probes">Knows the format levels of the shards, and which shards may be down.</param>
-internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRunner runner, ShardProbes probes)
+internal sealed class Coordinator(ClusterState cluster, SessionBooks books, CallRunner runner, ShardProbes probes)
 {
     private const int AnchorShare = 0;
     private const int MaxPauseMs = 32;
@@ -43,7 +43,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
     private long _attemptClockOffsetMs = Math.Max(0, NodeClock.Read().WallMs) - Machine.Current.NowMs;
 
     /// <summary>Commits or aborts the prepared parts of transactions.</summary>
-    public Settler Settler { get; } = new(book.Targets, runner);
+    public Settler Settler { get; } = new(books.Targets, runner);
 
     // This gateway's clock for numbering attempts. An anchor refuses an attempt whose number is below a minimum (its floor), and reports
     // the floor in the conflict. This clock then jumps to the floor, so the clocks of all gateways stay close.
@@ -363,7 +363,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
             }
 
             var read = new ReplicaRequest(default, route.Shard, Stale: false, Forward: true, run.Deadline) { Page = ScanRequest.Nothing };
-            var call = new ReadCall(book.Targets, in read);
+            var call = new ReadCall(books.Targets, in read);
             await runner.RunAsync(call);
             if (call.Outcome.Code != ResultCode.Ok)
             {
@@ -399,7 +399,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
     private async Task<Outcome> PrepareAsync(ShardRoute route, TransactionStep step, Instant deadline)
     {
         deadline = Instant.Min(deadline, NodeClock.Now.PlusMs(step.Attempt.TimeoutMs));
-        var call = new StepCall(book.Targets, new ReplicaRequest(step.ToCommand(), route.Shard, Stale: false, Forward: true, deadline));
+        var call = new StepCall(books.Targets, new ReplicaRequest(step.ToCommand(), route.Shard, Stale: false, Forward: true, deadline));
         await runner.RunAsync(call);
         return call.Outcome;
     }
@@ -417,8 +417,8 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
             Results = division.Results,
             Overwritten = plan.ValuesOf(run.Overwritten, share: 0),
         };
-        var call = new WriteCall(
-            book, new ReplicaRequest(step.ToCommand(), default, Stale: false, run.Options.Forward, run.Deadline), run.IsInDoubt);
+        var request = new ReplicaRequest(step.ToCommand(), default, Stale: false, run.Options.Forward, run.Deadline);
+        var call = new WriteCall(books.Of(cluster.Table.Of(request.Command.Key.Span)?.Shard ?? default), in request, run.IsInDoubt);
         await runner.RunAsync(call);
 
         var result = call.Outcome.Result;

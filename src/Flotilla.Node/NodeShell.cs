@@ -41,6 +41,9 @@ namespace Flotilla.Node;
 /// </remarks>
 public sealed partial class NodeShell : IShell, IAsyncDisposable
 {
+    /// <summary>Further event loops share streams, so that a large cluster does not need too many connections.</summary>
+    private const int MaxStreamsPerPeer = 16;
+
     private static readonly TimeSpan HandoverTimeout = TimeSpan.FromSeconds(2);
     private static readonly TimeSpan SettleTimeout = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan CloseTimeout = TimeSpan.FromMilliseconds(500);
@@ -203,6 +206,7 @@ public sealed partial class NodeShell : IShell, IAsyncDisposable
                 Process = Machine.Current.UniqueNumber(),
                 FirstFlags = _state.Flags.ToLines(),
                 HasJoined = _state.HasEntered,
+                MaxStreams = Math.Min(_replicas.Host.Loops.Count, MaxStreamsPerPeer),
             },
             this,
             _state.Obstacles,

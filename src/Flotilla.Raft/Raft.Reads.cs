@@ -41,6 +41,10 @@ public sealed partial class Raft
     /// <summary>A waiting read. <paramref name="From"/> is none for a read of this replica itself.</summary>
     private readonly record struct WaitingRead(ulong Id, NodeId From, Instant Deadline);
 
+    /// <summary>Whether this replica is a majority by itself, and has committed an entry of its term.</summary>
+    public bool LeadsAsOnlyVoter =>
+        Role == Role.Leader && CommitIndex >= _termStart && Configuration is { IsJoint: false, Voters: [var voter] } && voter == _self;
+
     private Instant ReadDeadline
     {
         get
@@ -67,6 +71,13 @@ public sealed partial class Raft
 
         _waitingReads.Add(new WaitingRead(id, default, now.PlusMs(_options.ReadTimeoutMs)));
     }
+
+    /// <summary>
+    /// The read index of a leader that needs no round, because it is the only voter or holds a lease. Null if the host must call
+    /// <see cref="RequestRead"/>.
+    /// </summary>
+    /// <param name="now">A time that the host has read after the read arrived.</param>
+    public LogIndex? ReadIndexWithoutRound(Instant now) => LeadsAsOnlyVoter ? CommitIndex : ReadIndexByLease(now);
 
     /// <summary>Starts a round for all waiting reads, unless one is in progress.</summary>
     private void StartReadRound()

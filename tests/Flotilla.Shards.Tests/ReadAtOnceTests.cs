@@ -12,7 +12,7 @@ using static Flotilla.Shards.Tests.Harness.Words;
 
 namespace Flotilla.Shards.Tests;
 
-/// <summary>Redis reads that a leader with a lease answers between two flushes.</summary>
+/// <summary>Redis reads that a leader answers between two flushes, because it has a lease or is the only voter.</summary>
 public sealed class ReadAtOnceTests
 {
     private const string Waits = "(waits)";
@@ -37,6 +37,25 @@ public sealed class ReadAtOnceTests
         fleet.Raise(FormatLevel.Leases);
         RenewLease(fleet);
         Assert.Equal(Waits, Get(fleet, fleet.Leader, "a"));
+    }
+
+    [Fact, Trait("Hazard", "30")]
+    public void A_leader_needs_no_lease_once_it_is_the_only_voter()
+    {
+        var fleet = Fleet.Led(2);
+        fleet.Raise(FormatLevel.RedisDatabases);
+        var leader = fleet.Leader;
+        var follower = fleet.Nodes.Single(node => node != leader);
+        fleet.Result(fleet.Execute(leader, Command.Put(B("a"), B("1"))));
+        Assert.Equal(Waits, Get(fleet, leader, "a"));
+
+        Assert.Equal(ChangeOutcome.Accepted, leader.Replica!.RemoveMember(follower.Id, fleet.Clock(leader)));
+        fleet.Step(leader);
+        Assert.Equal(Waits, Get(fleet, leader, "a")); // The configuration is joint.
+
+        fleet.Run(100);
+        Assert.Equal("1", Get(fleet, leader, "a"));
+        Assert.Equal(Waits, Get(fleet, follower, "a"));
     }
 
     [Fact, Trait("Hazard", "30")]

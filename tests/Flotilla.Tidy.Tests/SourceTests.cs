@@ -21,7 +21,7 @@ public sealed partial class SourceTests
         ["Flotilla.Storage.Wal"] = 702,
         ["Flotilla.Node.Network.PubSubBroadcast"] = 646,
         ["Flotilla.Node.Replicas.Disk.WalWriter"] = 614,
-        ["Flotilla.Node.Network.PeerSession"] = 593,
+        ["Flotilla.Node.Network.PeerSession"] = 591,
         ["Flotilla.Node.Cluster.Gossip"] = 530,
     };
 

@@ -127,7 +127,7 @@ public sealed class LoopSocket : ConnectionStream
 
     /// <summary>
     /// Gives the socket to another loop, on which its tasks continue after their next wait. No event is lost, because a loop first reports
-    /// the present state of a new socket. No read, write, <see cref="Reset"/> or disposal may be in progress.
+    /// the present state of a new socket. No read, <see cref="Reset"/> or disposal may be in progress.
     /// </summary>
     /// <exception cref="IOException">The other loop can't monitor the socket, so the connection is unusable.</exception>
     public void MoveTo(EventLoop loop)

@@ -128,7 +128,7 @@ internal sealed class FleetSurvey(
         }
 
         // The node needs free memory and an RPC address, and must not be a process for a single shard.
-        return transport.LinkOf(node)?.Session is { MemoryPercent: < MemoryLevels.WarningPercent } session
+        return transport.LinkOf(node)?.Session is { Space.MemoryPercent: < MemoryLevels.WarningPercent } session
             && session.Remote is { Rpc: not null, OnlyShard: null };
     }
 }

@@ -17,6 +17,6 @@ internal sealed class ForwardedAttempt(in ReplicaRequest request, ulong id, Peer
         // Only a request that this node did not serve needs a hint where the leader is.
         var leader = outcome.Result.Code == ResultCode.NotLeader ? route.Leader.Leader : default;
         var http = cluster.HttpOf(leader);
-        session.Enqueue(new CallReply(id, outcome.Result, outcome.Page, leader, http, outcome.Detail) { Mode = outcome.Mode });
+        session.Reply(new CallReply(id, outcome.Result, outcome.Page, leader, http, outcome.Detail) { Mode = outcome.Mode });
     }
 }

@@ -13,8 +13,8 @@ namespace Flotilla.Node.Gateways;
 
 /// <summary>
 /// The fast path for read-only Redis commands (<see cref="ILocalReads"/>). It groups the commands by shard, and gives each group directly
-/// to the local replica, without retries or forwarding. A leader with a lease on the caller's event loop answers at once. A group that no
-/// local replica can serve gets no replies. Instances are pooled, with their buffers.
+/// to the local replica, without retries or forwarding. A leader on the caller's event loop answers at once, if it has a lease or is the
+/// only voter. A group that no local replica can serve gets no replies. Instances are pooled, with their buffers.
 /// </summary>
 internal sealed class LocalReads : ILocalReads
 {

@@ -87,7 +87,7 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
                 : new(Outcome.Of(ResultCode.NotLeader, "the replica on this node was removed", target.Leader));
         }
 
-        if (transport.LinkOf(target.Node)?.Session is not { } stream)
+        if (transport.StreamOf(target.Node, route.Shard) is not { } stream)
         {
             return new(Attempts.NotSentTo(target.Node, target.Leader));
         }
@@ -112,7 +112,7 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
         }
         else
         {
-            transport.LinkOf(target.Node)?.Session?.FlushIfDirty();
+            transport.StreamOf(target.Node, target.Route!.Shard)?.FlushIfDirty();
         }
     }
 

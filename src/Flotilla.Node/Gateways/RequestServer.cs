@@ -95,7 +95,8 @@ internal sealed class RequestServer(ClusterState cluster, PeerTransport transpor
     /// <summary>Forwards a request and returns the answer to its sender. Never throws, so it needs no awaiter.</summary>
     private async Task RelayAsync(PeerSession session, PeerSession leaderSession, ShardRoute route, CallRequest request)
     {
-        var outcome = await Attempts.RemoteAsync(leaderSession, route, RequestOf(in request), request.Hops + 1, anyReplica: false);
+        var outcome = await Attempts.RemoteAsync(
+            leaderSession.StreamOf(route.Shard), route, RequestOf(in request), request.Hops + 1, anyReplica: false);
         session.Reply(
             new CallReply(
                 request.Id, outcome.Result, outcome.Page, outcome.Leader, cluster.HttpOf(outcome.Leader), outcome.Detail)

@@ -25,6 +25,7 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
     private const int BackoffResetMs = 1000;
 
     private volatile string? _refusal;
+    private ulong _lastConnectionNumber;
 
     /// <summary>Whether nobody expects a node back. It is dialled only once a minute then. If it does return, it dials itself.</summary>
     public Func<NodeId, bool> IsForgotten { get; set; } = static _ => false;
@@ -270,7 +271,31 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
         }
     }
 
+    /// <summary>Opens the main stream, and then the loop streams that both sides can serve.</summary>
     private async Task<PeerSession> ShakeHandsAsync(string address, Hello self)
+    {
+        if (self.MaxStreams > 1)
+        {
+            self = self with { ConnectionNumber = Interlocked.Increment(ref _lastConnectionNumber) };
+        }
+
+        var (main, remote) = await OpenStreamAsync(address, self);
+        var numbers = Enumerable.Range(1, StreamRunner.LoopStreamCount(self, remote));
+        var openings = numbers.Select(number => OpenStreamAsync(address, self with { StreamNumber = number })).ToList();
+        try
+        {
+            var opened = await Task.WhenAll(openings);
+            return streams.NewSession(main, Array.ConvertAll(opened, static each => each.Stream), self, remote, isDialledHere: true);
+        }
+        catch
+        {
+            main.Abort();
+            openings.FindAll(static opening => opening.IsCompletedSuccessfully).ForEach(static opening => opening.Result.Stream.Abort());
+            throw;
+        }
+    }
+
+    private async Task<(RpcDuplex Stream, Hello Remote)> OpenStreamAsync(string address, Hello self)
     {
         context.ThrowIfPartitioned();
         using var channel = new RpcChannel(
@@ -286,7 +311,7 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
                 throw new HandshakeException(reason);
             }
 
-            return streams.NewSession(stream, self, remote, isDialledHere: true);
+            return (stream, remote);
         }
         catch (Exception e)
         {

@@ -88,20 +88,17 @@ internal static class Handshake
             : remote;
     }
 
-    /// <summary>The accepting side: waits for the other Hello, and answers unless <paramref name="check"/> throws.</summary>
-    public static async Task<Hello> AcceptAsync(
-        RpcDuplex stream, Hello self, ClusterGuard guard, Func<Hello, Task> check, CancellationToken cancellation)
-    {
-        var remote = await ReceiveAsync(stream, cancellation);
-        guard.Check(remote, self);
-        await check(remote);
-        await SendHelloAsync(stream, self, guard, cancellation);
-        return remote;
-    }
-
     /// <summary>Waits for the Hello of the process that has connected, whichever cluster it belongs to.</summary>
     public static async Task<Hello> ReceiveAsync(RpcDuplex stream, CancellationToken cancellation) =>
         await stream.WaitToReadAsync(cancellation) ? Read(stream) : throw new HandshakeException("it closed the stream without a Hello");
+
+    /// <summary>Sends this process's Hello.</summary>
+    public static async Task SendHelloAsync(RpcDuplex stream, Hello self, ClusterGuard guard, CancellationToken cancellation)
+    {
+        var hello = self with { AssignedBootstrapId = guard.AssignedBootstrapId };
+        stream.Write(PeerCodec.ToProto(new PeerFrame { ClusterId = self.ClusterId, Hello = hello }));
+        await stream.FlushAsync(cancellation);
+    }
 
     /// <summary>
     /// Why the other side's certificate does not fit its Hello; null if it does, and on a connection without TLS. A node may also
@@ -126,13 +123,6 @@ internal static class Handshake
     private static string Mismatch(string kind, NodeId name, Identity? identity) =>
         $"it says that it is {kind} {name}, and its certificate names {identity?.ToString() ?? "nobody"}: "
             + $"make one with {ShellLine.Of($"flotilla cert {kind}", name.Value)}";
-
-    private static async Task SendHelloAsync(RpcDuplex stream, Hello self, ClusterGuard guard, CancellationToken cancellation)
-    {
-        var hello = self with { AssignedBootstrapId = guard.AssignedBootstrapId };
-        stream.Write(PeerCodec.ToProto(new PeerFrame { ClusterId = self.ClusterId, Hello = hello }));
-        await stream.FlushAsync(cancellation);
-    }
 
     private static Hello Read(RpcDuplex stream)
     {

@@ -18,4 +18,8 @@ internal readonly record struct OutboundMessage(
     GroupId Group,
     Message? Message,
     RegisterMessage? Register = null,
-    Incarnation ReceiverIncarnation = default);
+    Incarnation ReceiverIncarnation = default)
+{
+    /// <summary>The group's shard, which selects one of the streams to the peer. By default the message takes the main stream.</summary>
+    public ShardId Shard { get; init; }
+}

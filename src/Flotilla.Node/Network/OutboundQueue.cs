@@ -12,9 +12,12 @@ namespace Flotilla.Node.Network;
 /// register messages (the replication of the modes quorum and async) are repeated by their protocols, so at the limit the oldest are
 /// dropped. Requests are refused. Publications (pub/sub messages) are dropped too, and the receiver is told of the loss.</para>
 /// </summary>
-/// <param name="maxBytes">The limit in bytes for Raft messages. Register messages have the same limit, and so do requests and
-/// answers.</param>
-internal sealed class OutboundQueue(int maxBytes)
+/// <param name="maxBytes">The limit in bytes for Raft messages. Requests and answers have the same limit.</param>
+/// <param name="streams">
+/// The number of streams to the peer. They divide <paramref name="maxBytes"/> for their register messages, because nothing else limits the
+/// total of these. Raft and the gateway limit their own traffic over all streams.
+/// </param>
+internal sealed class OutboundQueue(int maxBytes, int streams = 1)
 {
     private const int MaxGossipBytes = 4 << 20;
     private const int MaxMoveBytes = 16 << 20;
@@ -62,9 +65,10 @@ internal sealed class OutboundQueue(int maxBytes)
     /// <summary>Adds a register message, and drops the oldest ones if necessary. Their senders have repeated them by then.</summary>
     public void Add(in RegisterEnvelope register)
     {
-        if (_bytesOfRegisters + register.Cost > maxBytes)
+        var excessBytes = _bytesOfRegisters + register.Cost - (maxBytes / streams);
+        if (excessBytes > 0)
         {
-            DropOldest(_filling.Registers, _registerSizes, ref _bytesOfRegisters, _bytesOfRegisters + register.Cost - maxBytes);
+            DropOldest(_filling.Registers, _registerSizes, ref _bytesOfRegisters, excessBytes);
         }
 
         _filling.Registers.Add(register);

@@ -45,6 +45,9 @@ internal sealed class PeerLink(NodeId peer, bool isRouter)
     /// <summary>The open stream, or null.</summary>
     public PeerSession? Session => Volatile.Read(ref _session);
 
+    /// <summary>The open stream and its <see cref="PeerSession.LoopStreams"/>; empty if none is open.</summary>
+    public IEnumerable<PeerSession> Streams => Session?.AllStreams ?? [];
+
     /// <summary>The process of the open stream, or of the last one; null before the first.</summary>
     public Hello? Last => _last;
 

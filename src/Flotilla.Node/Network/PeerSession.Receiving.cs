@@ -57,14 +57,7 @@ internal sealed partial class PeerSession
             throw new PeerFormatException($"a frame of cluster {frame.ClusterId:x16} came on a stream of cluster {_clusterId:x16}");
         }
 
-        // A field of 0 means that the frame does not report the value.
-        if (frame.MemoryPercent > 0)
-        {
-            Volatile.Write(ref _memoryBudget, (long)Math.Min(frame.MemoryBudget, long.MaxValue));
-            Volatile.Write(ref _diskSpace, frame.DiskSpace is > 0 and < long.MaxValue ? (long)frame.DiskSpace : long.MaxValue);
-            _memoryPercent = (int)Math.Min(frame.MemoryPercent, int.MaxValue);
-        }
-
+        Space.Update(frame);
         if (frame.LoopLagMs > 0)
         {
             // The peer sends a lag of 0 as 1, because 0 would mean "not reported".

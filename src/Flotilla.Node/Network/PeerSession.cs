@@ -1,5 +1,6 @@
 using Flotilla.Machines.Sockets;
 using Flotilla.Raft;
+using Flotilla.Topology;
 using Flotilla.Wire.Peers;
 using Flotilla.Wire.Peers.Reports;
 using Flotilla.Wire.Rpc;
@@ -37,23 +38,20 @@ internal sealed partial class PeerSession : IPublicationStream
     private long _lastHeardUs;
     private long _lastSentUs;
     private long _suspectedAtUs;
-    private volatile int _memoryPercent;
-    private long _memoryBudget;
-    private long _diskSpace = long.MaxValue;
     private long _reportedDiskSpace;
     private int _reportedPercent;
     private int _reportedLoopLag;
     private volatile int _peerLoopLagMs;
 
     /// <summary>Creates a session. It calls <paramref name="onForward"/> when a request begins to wait; that must not block.</summary>
-    public PeerSession(RpcDuplex stream, Hello remote, ulong clusterId, int maxQueueBytes, IPeerEvents events, Action onForward)
+    public PeerSession(RpcDuplex stream, Hello remote, ulong clusterId, OutboundQueue queue, IPeerEvents events, Action onForward)
     {
         _onForward = onForward;
         _flush = FlushIfDirty;
         _stream = stream;
         _events = events;
         _clusterId = clusterId;
-        _queue = new OutboundQueue(maxQueueBytes);
+        _queue = queue;
         Remote = remote;
         _lastHeardUs = NodeClock.Now.Microseconds;
     }
@@ -64,20 +62,23 @@ internal sealed partial class PeerSession : IPublicationStream
     /// <summary>The process with the lower id has opened this stream. If both sides dial at once, this is the one to keep.</summary>
     public bool IsPreferred { get; init; }
 
+    /// <summary>
+    /// The further streams to the same process, one for each event loop after the first. They carry only the messages and requests of
+    /// shards, and end together with this main stream (docs/internals/wire.md#a-stream-for-each-event-loop).
+    /// </summary>
+    public PeerSession[] LoopStreams { get; init; } = [];
+
+    /// <summary>This stream and its <see cref="LoopStreams"/>.</summary>
+    public IEnumerable<PeerSession> AllStreams => LoopStreams.Prepend(this);
+
     /// <summary>The other side's certificate was revoked since the stream began.</summary>
     public bool IsRevoked => _stream.Security is { IsTls: true, Identity: null };
 
     /// <summary>Completes when the stream was closed or has ended.</summary>
     public Task Ended => _ended.Task;
 
-    /// <summary>How full the memory of the other side is, in percent of its budget; 0 if unknown.</summary>
-    public int MemoryPercent => _memoryPercent;
-
-    /// <summary>The budget for <see cref="MemoryPercent"/> in bytes; 0 if unknown.</summary>
-    public long MemoryBudget => Volatile.Read(ref _memoryBudget);
-
-    /// <summary>By how many bytes the records on the other side's disk may grow; unlimited if unknown.</summary>
-    public long DiskSpace => Volatile.Read(ref _diskSpace);
+    /// <summary>The other side's memory and disk.</summary>
+    public PeerSpace Space { get; } = new();
 
     /// <summary>The other side's wall clock.</summary>
     public PeerClock Clock { get; } = new();
@@ -129,6 +130,16 @@ internal sealed partial class PeerSession : IPublicationStream
         }
     }
 
+    /// <summary>The stream for the messages and requests of a shard. It is always the same one, so that they keep their order.</summary>
+    public PeerSession StreamOf(ShardId shard) => StreamOfLoop(shard.Value);
+
+    /// <summary>The stream of an event loop. If the peer has fewer loops, several loops share a stream.</summary>
+    public PeerSession StreamOfLoop(int loop)
+    {
+        var number = loop % (LoopStreams.Length + 1);
+        return number == 0 ? this : LoopStreams[number - 1];
+    }
+
     /// <summary>Adds a Raft message to the queue. <see cref="FlushIfDirty"/> wakes the sender.</summary>
     public void Enqueue(GroupId group, Message message) =>
         Queue((group, message), static (queue, sent) => queue.Add(sent.group, sent.message));
@@ -145,9 +156,6 @@ internal sealed partial class PeerSession : IPublicationStream
             }
         }
     }
-
-    /// <summary>Queues the answer to a request of the other side. <c>FlushIfDirty</c> wakes the sender.</summary>
-    public void Enqueue(in CallReply reply) => Queue(reply, static (queue, reply) => queue.Add(reply));
 
     /// <summary>
     /// Sends what was queued since the last call, on this thread. If another thread is already sending, that thread sends this too. On an

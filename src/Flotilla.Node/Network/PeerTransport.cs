@@ -2,6 +2,7 @@ using Flotilla.Contracts.Security;
 using Flotilla.Raft;
 using Flotilla.Registers;
 using Flotilla.Shards.Hosting.Epochs;
+using Flotilla.Topology;
 using Flotilla.Wire.Peers;
 using Flotilla.Wire.Rpc;
 using Microsoft.Extensions.Logging;
@@ -10,6 +11,7 @@ namespace Flotilla.Node.Network;
 
 /// <summary>
 /// The network between the processes of a cluster. It keeps one long-lived connection, called a stream, between each pair of processes.
+/// Nodes with several event loops add a stream for each further loop (<see cref="PeerSession.LoopStreams"/>).
 /// <para>A process connects at once to each node that it learns of. When a stream ends, the node with the lower id connects again, and the
 /// other one only if no stream comes. Routers always connect themselves. Any process of this cluster is accepted. Messages of replicas are
 /// dropped if the peer has no stream. Thread-safe.</para>
@@ -49,7 +51,7 @@ internal sealed class PeerTransport : IAsyncDisposable
     public string? Refusal => _dialler.Refusal;
 
     /// <summary>The approximate bytes that wait to be sent.</summary>
-    public long QueuedBytes => Links.Sum(static link => link.Session?.QueuedBytes ?? 0);
+    public long QueuedBytes => Links.SelectMany(static link => link.Streams).Sum(static stream => stream.QueuedBytes);
 
     /// <summary>Starts serving and checking streams, unless the transport has already started.</summary>
     /// <param name="self">This process's Hello.</param>
@@ -82,6 +84,9 @@ internal sealed class PeerTransport : IAsyncDisposable
     /// <inheritdoc cref="PeerLinks.Find"/>
     public PeerLink? LinkOf(NodeId peer) => _context.Links.Find(peer);
 
+    /// <summary>The stream to a peer for the messages and requests of a shard; null if the peer is not connected.</summary>
+    public PeerSession? StreamOf(NodeId peer, ShardId shard) => LinkOf(peer)?.Session?.StreamOf(shard);
+
     /// <summary>
     /// Whether the peer's stream is open, and something arrived lately. A slow process may look dead, so a decision that may lose data must
     /// use <see cref="MayRunAsync"/> instead.
@@ -98,12 +103,11 @@ internal sealed class PeerTransport : IAsyncDisposable
     /// <summary>Sends messages, usually in one frame for each peer. Any thread; never blocks.</summary>
     public void Send(List<OutboundMessage> messages)
     {
-        var links = _context.Links;
         RegisterMessage? lastEncoded = null;
         ReadOnlyMemory<byte> bytes = default;
         foreach (var message in messages)
         {
-            if (links.Find(message.To)?.Session is not { } session)
+            if (StreamOf(message.To, message.Shard) is not { } session)
             {
                 continue;
             }
@@ -125,9 +129,9 @@ internal sealed class PeerTransport : IAsyncDisposable
             session.Enqueue(message.ReceiverIncarnation, new RegisterEnvelope(message.Group, bytes));
         }
 
-        foreach (var link in links.All)
+        foreach (var message in messages)
         {
-            link.Session?.FlushIfDirty();
+            StreamOf(message.To, message.Shard)?.FlushIfDirty();
         }
     }
 
@@ -136,7 +140,7 @@ internal sealed class PeerTransport : IAsyncDisposable
     {
         foreach (var node in to)
         {
-            LinkOf(node)?.Session?.SendHeartbeat(loop);
+            LinkOf(node)?.Session?.StreamOfLoop((int)loop).SendHeartbeat(loop);
         }
     }
 

@@ -9,47 +9,30 @@ namespace Flotilla.Node.Network;
 internal sealed class StreamAcceptor(TransportContext context, StreamRunner streams, Dialler dialler)
 {
     private readonly Complaints _refusals = new();
+    private readonly ExpectedStreams _expected = new();
 
     /// <summary>Serves a stream that another process has opened, until it ends.</summary>
     public async Task<RpcStatus> AcceptAsync(RpcDuplex stream)
     {
-        Hello self;
-        Hello remote;
         try
         {
             using var ends = CancellationTokenSource.CreateLinkedTokenSource(context.Stopping, stream.Closed);
             using var limit = new TimeLimit(context.Options.OpenTimeout, Machine.Current, ends.Token);
-            self = await context.Self.Until(limit.Token);
-            remote = await Handshake.AcceptAsync(stream, self, context.Guard, hello => CheckAsync(self, hello, stream), limit.Token);
+            var self = await context.Self.Until(limit.Token);
+            var remote = await Handshake.ReceiveAsync(stream, limit.Token);
+            context.Guard.Check(remote, self);
+            context.ThrowIfPartitioned();
+            if (Handshake.Impostor(remote, stream.Security) is { } wrong)
+            {
+                throw new ImpostorException(wrong);
+            }
+
+            await (remote.StreamNumber == 0
+                ? ServeMainStreamAsync(stream, self, remote, limit.Token)
+                : ServeLoopStreamAsync(stream, self, remote, limit.Token));
+            return RpcStatus.Ok;
         }
         catch (HandshakeException e)
-        {
-            return Refuse(e);
-        }
-        catch (OperationCanceledException)
-        {
-            return new RpcStatus(RpcCode.DeadlineExceeded, "no Hello came in time");
-        }
-
-        var link = context.Links.GetOrAdd(remote.Node, remote.IsRouter);
-        link.Address = remote.Rpc ?? link.Address;
-        try
-        {
-            await streams.RunAsync(link, streams.NewSession(stream, self, remote, isDialledHere: false));
-        }
-        catch (HandshakeException e)
-        {
-            return Refuse(e);
-        }
-
-        if (link.IsRouter && link.Session is null)
-        {
-            context.Links.Remove(link);
-        }
-
-        return RpcStatus.Ok;
-
-        RpcStatus Refuse(HandshakeException e)
         {
             if (e is not NotYetException { IsRoutine: true } && _refusals.IsDue(e.Message, NodeClock.Now))
             {
@@ -58,17 +41,40 @@ internal sealed class StreamAcceptor(TransportContext context, StreamRunner stre
 
             return e.ToStatus();
         }
+        catch (OperationCanceledException)
+        {
+            return new RpcStatus(RpcCode.DeadlineExceeded, "no Hello came in time");
+        }
+    }
+
+    private async Task ServeMainStreamAsync(RpcDuplex stream, Hello self, Hello remote, CancellationToken endsHandshake)
+    {
+        await CheckAsync(self, remote, stream);
+
+        // The other side opens its loop streams as soon as it has read this side's Hello.
+        using var expected = _expected.Expect(remote, StreamRunner.LoopStreamCount(self, remote));
+        await Handshake.SendHelloAsync(stream, self, context.Guard, endsHandshake);
+        var loopStreams = await expected.WhenCompleteAsync().Until(endsHandshake);
+
+        var link = context.Links.GetOrAdd(remote.Node, remote.IsRouter);
+        link.Address = remote.Rpc ?? link.Address;
+        await streams.RunAsync(link, streams.NewSession(stream, loopStreams, self, remote, isDialledHere: false));
+        if (link.IsRouter && link.Session is null)
+        {
+            context.Links.Remove(link);
+        }
+    }
+
+    private async Task ServeLoopStreamAsync(RpcDuplex stream, Hello self, Hello remote, CancellationToken endsHandshake)
+    {
+        var group = _expected.GroupOf(remote);
+        await Handshake.SendHelloAsync(stream, self, context.Guard, endsHandshake);
+        await group.ServeAsync(remote.StreamNumber, stream);
     }
 
     /// <exception cref="HandshakeException">The other process is refused.</exception>
     private async Task CheckAsync(Hello self, Hello remote, RpcDuplex stream)
     {
-        context.ThrowIfPartitioned();
-        if (Handshake.Impostor(remote, stream.Security) is { } wrong)
-        {
-            throw new ImpostorException(wrong);
-        }
-
         if (remote.Node == self.Node)
         {
             // A process with this node's name runs either on a copy of this data directory, or with a wrong --node-id.

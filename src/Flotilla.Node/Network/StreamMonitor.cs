@@ -76,12 +76,12 @@ internal sealed class StreamMonitor : IAsyncDisposable
                 continue;
             }
 
-            hasWaitingRequests |= session.HasForwards;
+            hasWaitingRequests |= HasForwards(link);
             if (_context.Options.IsPartitioned() || session.IsRevoked || _context.Guard.IsOtherBootstrap(session.Remote))
             {
                 session.Close();
             }
-            else if (session.IsSilent(_context.Options.SilenceMs))
+            else if (session.AllStreams.Any(stream => stream.IsSilent(_context.Options.SilenceMs)))
             {
                 if (session.Close())
                 {
@@ -90,15 +90,20 @@ internal sealed class StreamMonitor : IAsyncDisposable
             }
             else
             {
-                session.Sweep(_shouldGiveUp);
+                foreach (var stream in session.AllStreams)
+                {
+                    stream.Sweep(_shouldGiveUp);
+                }
             }
         }
 
         // A request may have begun meanwhile and seen the old value of _isIdle, so check again after the barrier.
         _isIdle = !hasWaitingRequests;
         Interlocked.MemoryBarrier();
-        _isIdle = _isIdle && !_context.Links.All.Any(static link => link.Session is { HasForwards: true });
+        _isIdle = _isIdle && !_context.Links.All.Any(HasForwards);
         return _isIdle ? IdleIntervalMs : BusyIntervalMs;
+
+        static bool HasForwards(PeerLink link) => link.Streams.Any(static stream => stream.HasForwards);
     }
 
     /// <summary>

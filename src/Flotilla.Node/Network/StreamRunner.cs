@@ -10,12 +10,35 @@ namespace Flotilla.Node.Network;
 /// </summary>
 internal sealed class StreamRunner(TransportContext context, StreamMonitor monitor, PortProbe ports)
 {
-    /// <summary>Creates the session for a stream. If both sides dial at once, they prefer the stream from the lower name.</summary>
-    public PeerSession NewSession(RpcDuplex stream, Hello self, Hello remote, bool isDialledHere) =>
-        new(stream, remote, self.ClusterId, context.Options.MaxQueueBytes, context.Events, monitor.OnForward)
+    /// <summary>
+    /// How long a main stream may still be read after one of its loop streams has ended. A peer that shuts down closes all its streams at
+    /// once, and its last frames on the main stream must not be lost.
+    /// </summary>
+    private static readonly TimeSpan LastFramesTimeout = TimeSpan.FromMilliseconds(20);
+
+    /// <summary>How many loop streams two processes open beside their main stream.</summary>
+    public static int LoopStreamCount(Hello self, Hello remote) => Math.Min(self.MaxStreams, remote.MaxStreams) - 1;
+
+    /// <summary>Creates the session for a main stream. If both sides dial at once, they prefer the stream from the lower name.</summary>
+    public PeerSession NewSession(RpcDuplex stream, RpcDuplex[] loopStreams, Hello self, Hello remote, bool isDialledHere)
+    {
+        if (loopStreams.Length > 0)
+        {
+            foreach (var (number, each) in loopStreams.Prepend(stream).Index())
+            {
+                each.MoveTo(context.Options.Loops!.All[number]);
+            }
+        }
+
+        return new(stream, remote, self.ClusterId, NewQueue(), context.Events, monitor.OnForward)
         {
             IsPreferred = isDialledHere ? self.Node.CompareTo(remote.Node) < 0 : remote.Node.CompareTo(self.Node) < 0,
+            LoopStreams = Array.ConvertAll(
+                loopStreams, each => new PeerSession(each, remote, self.ClusterId, NewQueue(), context.Events, monitor.OnForward)),
         };
+
+        OutboundQueue NewQueue() => new(context.Options.MaxQueueBytes, streams: loopStreams.Length + 1);
+    }
 
     /// <summary>Runs a session until it ends, then finds out whether the peer's process is gone.</summary>
     /// <exception cref="HandshakeException">Meanwhile another process has connected under the peer's name.</exception>
@@ -58,7 +81,7 @@ internal sealed class StreamRunner(TransportContext context, StreamMonitor monit
             session.Close();
         }
 
-        var cause = await session.RunAsync();
+        var cause = await RunAllStreamsAsync(session);
         var hasNoSuccessor = link.Remove(session);
         context.Events.OnDown(session);
         if (hasNoSuccessor && !context.Stopping.IsCancellationRequested)
@@ -74,7 +97,28 @@ internal sealed class StreamRunner(TransportContext context, StreamMonitor monit
     /// <summary>Closes a session that will not be used.</summary>
     public static async Task DropAsync(PeerSession session)
     {
-        session.Close();
-        await session.RunAsync();
+        foreach (var stream in session.AllStreams)
+        {
+            stream.Close();
+        }
+
+        await RunAllStreamsAsync(session);
+    }
+
+    /// <summary>Runs a main stream and its loop streams. The end of any one of them ends them all. Returns the cause, or null.</summary>
+    private static async Task<Exception?> RunAllStreamsAsync(PeerSession main)
+    {
+        var loopStreams = Array.ConvertAll(main.LoopStreams, RunLoopStreamAsync);
+        var cause = await main.RunAsync();
+        Array.ForEach(main.LoopStreams, static stream => stream.Close());
+        await Waits.All(loopStreams);
+        return cause;
+
+        async Task RunLoopStreamAsync(PeerSession stream)
+        {
+            await stream.RunAsync();
+            await main.Ended.Within(LastFramesTimeout).Quietly();
+            main.Close();
+        }
     }
 }

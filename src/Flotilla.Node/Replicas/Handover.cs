@@ -91,7 +91,7 @@ internal sealed class Handover(ClusterState cluster, PeerTransport transport, IR
         var idleChecks = 0;
         while (idleChecks < 2 && NodeClock.Now < deadline)
         {
-            var isBusy = underWay() > 0 || transport.Links.Any(static link => link.Session is { OwesAnswers: true });
+            var isBusy = underWay() > 0 || transport.Links.Any(static link => link.Streams.Any(static stream => stream.OwesAnswers));
             foreach (var loop in loops)
             {
                 // A loop that does not report its waiting requests by the deadline counts as busy.

@@ -187,12 +187,15 @@ internal sealed class ReplicaHost
         }
     }
 
-    /// <summary>Wakes the loops after <see cref="Receive(Hello, in PeerEnvelope)"/>.</summary>
+    /// <summary>Wakes the loops that have new inputs, after <see cref="Receive(Hello, in PeerEnvelope)"/>.</summary>
     public void WakeLoops()
     {
         foreach (var loop in _loops)
         {
-            loop.Wake();
+            if (!loop.Inbox.IsEmpty)
+            {
+                loop.Wake();
+            }
         }
     }
 

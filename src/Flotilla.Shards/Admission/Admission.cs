@@ -233,8 +233,9 @@ public sealed class Admission : ReplicaPart
     }
 
     /// <summary>
-    /// Runs Redis reads between two flushes, if this replica holds a lease and nothing makes them wait. After false, the caller must pass
-    /// them to <see cref="Read(RequestId, RedisRead, Instant, ClockReading)"/>, which continues with the first command without a reply.
+    /// Runs Redis reads between two flushes, if this replica holds a lease or is the only voter, and nothing makes them wait. After false,
+    /// the caller must pass them to <see cref="Read(RequestId, RedisRead, Instant, ClockReading)"/>, which continues with the first
+    /// command without a reply.
     /// </summary>
     /// <param name="commands">The commands.</param>
     /// <param name="deadline">The deadline with which they would wait.</param>
@@ -243,7 +244,7 @@ public sealed class Admission : ReplicaPart
     public bool TryReadAtOnce(RedisRead commands, Instant deadline, ClockReading clock, out CommandResult result)
     {
         result = default;
-        return _barrier.IsPassedByLease(clock.Now)
+        return _barrier.IsPassedWithoutRound(clock.Now)
             && !Context.AwaitsRecovery
             && RefusalOfRedisRead(clock.Now) is null
             && _reads.TryServeAtOnce(commands, LimitDeadline(deadline, clock.Now), Context.LogClock.Estimate(clock), out result);

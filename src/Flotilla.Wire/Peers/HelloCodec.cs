@@ -29,6 +29,9 @@ internal static class HelloCodec
         ProcessId = hello.Process,
         AssignedBootstrapId = hello.AssignedBootstrapId,
         HasJoined = hello.HasJoined,
+        MaxStreams = hello.MaxStreams > 1 ? (uint)hello.MaxStreams : 0,
+        StreamNumber = (uint)hello.StreamNumber,
+        ConnectionNumber = hello.ConnectionNumber,
 
         // Flags that are too long are left out. They only serve to explain an error, and the receiver would refuse the whole hello.
         FirstFlags = hello.FirstFlags is { Length: <= Check.MaxTextChars } flags ? flags : "",
@@ -49,6 +52,9 @@ internal static class HelloCodec
             Process = proto.ProcessId,
             AssignedBootstrapId = proto.AssignedBootstrapId,
             HasJoined = proto.HasJoined,
+            MaxStreams = (int)Math.Clamp(proto.MaxStreams, 1, PeerFrame.MaxLoops),
+            StreamNumber = Check.Between(proto.StreamNumber, 0, (int)PeerFrame.MaxLoops, "the number of a stream is out of range"),
+            ConnectionNumber = proto.ConnectionNumber,
             FirstFlags = Check.Optional(proto.FirstFlags, Check.MaxTextChars),
         };
     }

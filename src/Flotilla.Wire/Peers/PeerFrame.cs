@@ -250,6 +250,15 @@ public sealed record Hello(
     /// <summary>The node's data directory joined an existing cluster, so it has not begun one. False for an earlier release.</summary>
     public bool HasJoined { get; init; }
 
+    /// <summary>How many streams the process can serve for one peer: one for each of its event loops.</summary>
+    public int MaxStreams { get; init; } = 1;
+
+    /// <summary>From the dialling side: 0 on the main stream, and from 1 on the loop streams that follow it.</summary>
+    public int StreamNumber { get; init; }
+
+    /// <summary>From the dialling side: identifies the main stream to which a loop stream belongs.</summary>
+    public ulong ConnectionNumber { get; init; }
+
     /// <summary>Distinguishes this process from all other processes of its node.</summary>
     public ProcessName Name => new(Incarnation, Process);
 }

@@ -2,6 +2,7 @@ using System.Buffers;
 using System.IO.Pipelines;
 using System.Runtime.CompilerServices;
 using Flotilla.Machines.Connections;
+using Flotilla.Machines.Sockets;
 using Google.Protobuf;
 
 namespace Flotilla.Wire.Rpc;
@@ -144,6 +145,9 @@ public sealed class RpcDuplex : IAsyncDisposable
         }
     }
 
+    /// <summary>Gives the stream to another event loop, after its next read. Does nothing if Kestrel serves the stream.</summary>
+    public void MoveTo(EventLoop loop) => _end.MoveTo(loop);
+
     /// <summary>Closes the stream at once. The other end sees a closed stream.</summary>
     public void Abort() => _end.Abort();
 
@@ -166,6 +170,11 @@ internal abstract class RpcDuplexEnd : IAsyncDisposable
 
     /// <summary>This many bytes were read, so the other end may send as many more.</summary>
     public virtual void Took(long bytes)
+    {
+    }
+
+    /// <inheritdoc cref="RpcDuplex.MoveTo"/>
+    public virtual void MoveTo(EventLoop loop)
     {
     }
 

@@ -38,6 +38,16 @@ internal sealed class SimulatedSocket : TcpSocket
     /// <summary>Whether the socket is closed, and has nothing more to send.</summary>
     public bool IsOver => _isClosed && _packets.Count == 0;
 
+    public bool IsOpen => !_isClosed && !_isReset && !_hasEnded;
+
+    /// <summary>Whether no packet of this end arrives any more.</summary>
+    public bool IsDropped { get; set; }
+
+    public long SentBytes { get; private set; }
+
+    /// <summary>The number of the event loop that reads the socket, if any does.</summary>
+    public int? LoopNumber => _reader?.Loop.Number;
+
     /// <summary>Called when anything arrives.</summary>
     public Action? AtFirstBytes { get; set; }
 
@@ -87,6 +97,7 @@ internal sealed class SimulatedSocket : TcpSocket
         }
 
         _unread += count;
+        SentBytes += count;
         World.Note(bytes[..count]);
         World.Network.SentBytes[(Host, Peer.Host)] = World.Network.SentBytes.GetValueOrDefault((Host, Peer.Host)) + count;
 
@@ -158,7 +169,7 @@ internal sealed class SimulatedSocket : TcpSocket
             World.After(Math.Max(0, next.DueUs - World.NowUs), () =>
             {
                 _isTransmitting = false;
-                if (World.Network.Carries(Host, Peer.Host) && _packets.TryDequeue(out var packet))
+                if (!IsDropped && World.Network.Carries(Host, Peer.Host) && _packets.TryDequeue(out var packet))
                 {
                     Peer.Arrive(packet.Bytes, packet.Resets);
                     Transmit();

@@ -61,6 +61,14 @@ public sealed class SimulatedTcp(SimulatedWorld world)
         }
     }
 
+    /// <summary>The open connections between two hosts, in the order in which they were opened.</summary>
+    public List<SimulatedConnection> ConnectionsBetween(SimulatedHost one, SimulatedHost other) =>
+    [
+        .. _sockets.Where(socket => socket.Host == one && socket.Peer.Host == other)
+            .Select(static socket => new SimulatedConnection(socket))
+            .Where(static connection => connection.IsOpen),
+    ];
+
     internal long DelayUs() => world.Random.NextInt64((long)Latency.TotalMicroseconds / 10, (long)Latency.TotalMicroseconds + 1);
 
     internal bool Carries(SimulatedHost from, SimulatedHost to) => Reaches(from, to) && !_held.Contains((from, to));

@@ -62,11 +62,12 @@ internal sealed class EffectBatch(LoopServices services)
 
     /// <summary>Emits the batch: first to the disk, because it takes longest, and then to the peers.</summary>
     /// <param name="syncOn">The loop that may sync the log itself; null to leave that to the log's thread.</param>
-    public void Emit(EventLoop? syncOn)
+    /// <param name="moreCheckpointsFollow">Whether other replicas of the loop are about to begin checkpoints too.</param>
+    public void Emit(EventLoop? syncOn, bool moreCheckpointsFollow)
     {
         if (_checkpoints.Count > 0)
         {
-            services.Records.Writer.Write([.. _checkpoints]);
+            services.Records.Writer.Write([.. _checkpoints], moreCheckpointsFollow);
             _checkpoints.Clear();
         }
 
@@ -79,15 +80,9 @@ internal sealed class EffectBatch(LoopServices services)
 
         if (_sendNow.Count > 0)
         {
-            FlushStreams();
+            services.Host.Send(_sendNow);
+            _sendNow.Clear();
         }
-    }
-
-    /// <summary>Sends what waits on the streams to other nodes, including the answers to their requests.</summary>
-    public void FlushStreams()
-    {
-        services.Host.Send(_sendNow);
-        _sendNow.Clear();
     }
 
     /// <summary>Carries out a replica's effects, or adds them to the batch. Returns true if its role, term or leader changed.</summary>
@@ -141,7 +136,7 @@ internal sealed class EffectBatch(LoopServices services)
                 hosted.NotePersist(persist);
                 break;
             case Effect.Send send:
-                var message = new OutboundMessage(send.To, hosted.Genesis.Group, send.Message);
+                var message = new OutboundMessage(send.To, hosted.Genesis.Group, send.Message) { Shard = hosted.Genesis.Shard };
                 var waitsForDisk = send.After.Value != 0;
                 if (!waitsForDisk)
                 {
@@ -201,7 +196,10 @@ internal sealed class EffectBatch(LoopServices services)
 
         foreach (var send in output.RegisterSends)
         {
-            var message = new OutboundMessage(send.To, hosted.Genesis.Group, null, send.Message, send.ToIncarnation);
+            var message = new OutboundMessage(send.To, hosted.Genesis.Group, null, send.Message, send.ToIncarnation)
+            {
+                Shard = hosted.Genesis.Shard,
+            };
             var waitsForDisk = send.After != default;
             if (!waitsForDisk)
             {

@@ -40,9 +40,16 @@ internal sealed class LoopRequests(LoopServices services)
         }
     }
 
-    /// <summary>Answers read-only Redis commands without a flush, if the replica holds a lease and nothing makes them wait.</summary>
-    public bool TryReadAtOnce(HostedReplica target, Attempt call, ClockReading clock)
+    /// <summary>Answers read-only Redis commands without a flush, if the replica needs no round and nothing makes them wait.</summary>
+    public bool TryReadAtOnce(HostedReplica target, Attempt call)
     {
+        var isOnlyVoter = target.Replica.Raft.LeadsAsOnlyVoter;
+        if (!isOnlyVoter && !target.Replica.Options.Raft.ReadsByLease)
+        {
+            return false;
+        }
+
+        var clock = NodeClock.Read();
         if (!target.Replica.Admission.TryReadAtOnce(call.Commands!, call.Deadline, clock, out var result))
         {
             return false;
@@ -50,7 +57,11 @@ internal sealed class LoopRequests(LoopServices services)
 
         Begun++;
         target.Calls.CountRead();
-        NodeMetrics.LeaseReads.Add(1);
+        if (!isOnlyVoter)
+        {
+            NodeMetrics.LeaseReads.Add(1);
+        }
+
         services.Throttle.Note(default(Latencies).With(clock.Now, NodeClock.Now));
         call.Complete(default(Outcome) with { Result = result });
         return true;

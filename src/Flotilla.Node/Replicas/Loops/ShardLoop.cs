@@ -138,19 +138,19 @@ internal sealed class ShardLoop : ILoopWork
     }
 
     /// <summary>
-    /// Answers a call with <see cref="Attempt.Commands"/> at once, if the caller runs on this loop between two steps, and the replica holds
-    /// a lease. After false, the caller must submit the call, because the replica may have requested records from the disk. Any thread.
+    /// Answers a call with <see cref="Attempt.Commands"/> at once, if the caller runs on this loop between two steps, and the replica needs
+    /// no round. After false, the caller must submit the call, because the replica may have requested records from the disk. Any thread.
     /// </summary>
     public bool TryReadAtOnce(HostedReplica target, Attempt call)
     {
-        if (EventLoop.Current != _loop || _isStepping || _hasEnded || !target.IsIdle || !target.Replica.Options.Raft.ReadsByLease)
+        if (EventLoop.Current != _loop || _isStepping || _hasEnded || !target.IsIdle)
         {
             return false;
         }
 
         try
         {
-            return _requests.TryReadAtOnce(target, call, NodeClock.Read());
+            return _requests.TryReadAtOnce(target, call);
         }
         catch (Exception e)
         {
@@ -429,7 +429,7 @@ internal sealed class ShardLoop : ILoopWork
             _unwritten.Note(hosted);
         }
 
-        _effects.Emit(syncOn: hasFewCalls ? _loop : null);
+        _effects.Emit(syncOn: hasFewCalls ? _loop : null, moreCheckpointsFollow: _unwritten.HasDeferredCheckpoints);
         foreach (var hosted in _touched)
         {
             _requests.Answer(hosted);
@@ -437,7 +437,6 @@ internal sealed class ShardLoop : ILoopWork
             _deadlines.Set(hosted, hosted.Replica.NextDeadline);
         }
 
-        _effects.FlushStreams();
         _touched.Clear();
     }
 
@@ -490,7 +489,5 @@ internal sealed class ShardLoop : ILoopWork
         {
             hosted.Abandon();
         }
-
-        _effects.FlushStreams();
     }
 }

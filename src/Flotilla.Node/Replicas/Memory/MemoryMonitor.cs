@@ -73,10 +73,10 @@ internal sealed class MemoryMonitor : PeriodicTask
     public MemoryLevels Levels => _levels;
 
     /// <summary>
-    /// The present value of <see cref="MemoryBudget.CheckpointBytes"/>. Larger checkpoints need less compaction, so it is raised by half
+    /// The present value of <see cref="MemoryBudget.CheckpointBytes"/>. Larger checkpoints need less compaction, so it is doubled
     /// while the node uses less than half of its budget. Any thread.
     /// </summary>
-    public long CheckpointBytes => _budget >= LeastBudgetWithSpare && _percent < 50 ? _checkpointBytes / 2 * 3 : _checkpointBytes;
+    public long CheckpointBytes => _budget >= LeastBudgetWithSpare && _percent < 50 ? 2 * _checkpointBytes : _checkpointBytes;
 
     /// <summary>The bytes in use, and their limit. Any thread.</summary>
     public MemoryStatus Status => _status;
@@ -182,16 +182,16 @@ internal sealed class MemoryMonitor : PeriodicTask
             }
 
             session.ReportSpace(percent, _budget, Disk().UsableSpace);
-            if (session.MemoryBudget > 0)
+            if (session.Space.MemoryBudget > 0)
             {
-                Members.Learn(link.Peer, session.MemoryBudget);
-                smallest = Math.Min(smallest, session.MemoryBudget);
+                Members.Learn(link.Peer, session.Space.MemoryBudget);
+                smallest = Math.Min(smallest, session.Space.MemoryBudget);
             }
 
             if (_transport.IsAlive(link.Peer))
             {
-                reports.Add((link.Peer, session.MemoryPercent));
-                if (session.DiskSpace == ReportOfNoDiskSpace)
+                reports.Add((link.Peer, session.Space.MemoryPercent));
+                if (session.Space.DiskSpace == ReportOfNoDiskSpace)
                 {
                     lowDisks.Add(link.Peer);
                 }
@@ -209,7 +209,7 @@ internal sealed class MemoryMonitor : PeriodicTask
             return (_percent, _budget, Disk().UsableSpace);
         }
 
-        if (_transport.LinkOf(node)?.Session is { MemoryBudget: > 0 } peer)
+        if (_transport.LinkOf(node)?.Session?.Space is { MemoryBudget: > 0 } peer)
         {
             return (peer.MemoryPercent, peer.MemoryBudget, peer.DiskSpace);
         }

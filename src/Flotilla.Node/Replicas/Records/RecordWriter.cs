@@ -35,11 +35,17 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
     /// </summary>
     private const double ReportsLagForMs = 10_000;
 
+    /// <summary>How long a commit waits at most for checkpoints that are about to begin.</summary>
+    private const double MaxGatheringMs = 100;
+
+    private static readonly TimeSpan GatheringPause = TimeSpan.FromMilliseconds(2);
+
     private readonly Lock _gate = new();
     private readonly WorkLane _lane = new("record-writer", failed);
     private readonly ArrayBufferWriter<byte> _buffer = new();
     private readonly CompactionWait _compactions = new();
     private List<(HostedReplica, StateCheckpoint)>? _joinableBatch; // The last queued work, if checkpoints can still join it.
+    private bool _expectsMore; // Whether further checkpoints are about to join that batch.
     private long _changes;
     private long _reportsLagUntilUs = long.MinValue;
     private int _waitingCheckpoints;
@@ -68,10 +74,13 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
         || NodeClock.Now.Microseconds < Volatile.Read(ref _reportsLagUntilUs);
 
     /// <summary>Writes checkpoints in one commit, and tells their replicas.</summary>
-    public void Write(IReadOnlyList<(HostedReplica Hosted, StateCheckpoint Checkpoint)> batch)
+    /// <param name="batch">The checkpoints.</param>
+    /// <param name="moreFollow">Whether to wait briefly for further checkpoints, because one large file needs less compaction.</param>
+    public void Write(IReadOnlyList<(HostedReplica Hosted, StateCheckpoint Checkpoint)> batch, bool moreFollow)
     {
         lock (_gate)
         {
+            _expectsMore = moreFollow;
             if (_joinableBatch is not null)
             {
                 _joinableBatch.AddRange(batch);
@@ -205,8 +214,12 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
     {
         var start = Machine.Current.GetTimestamp();
         await _compactions.WaitAsync(stores.Disk, disk, _lane, queuedAt);
+        while (ExpectsMoreIn(batch) && NodeClock.Now.MsSince(queuedAt) < MaxGatheringMs)
+        {
+            await _lane.PauseAsync(GatheringPause);
+        }
 
-        // Checkpoints could join this batch during the wait. From now on they must begin a new one.
+        // Checkpoints could join this batch during the waits. From now on they must begin a new one.
         lock (_gate)
         {
             if (_joinableBatch == batch)
@@ -228,6 +241,14 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
         foreach (var (hosted, taken) in batch)
         {
             hosted.Tell((replica, clock) => replica.Saves.CheckpointTaken(isWritten ? taken : null, clock));
+        }
+    }
+
+    private bool ExpectsMoreIn(List<(HostedReplica, StateCheckpoint)> batch)
+    {
+        lock (_gate)
+        {
+            return _expectsMore && _joinableBatch == batch;
         }
     }
 

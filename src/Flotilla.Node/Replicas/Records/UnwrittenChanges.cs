@@ -37,6 +37,9 @@ internal sealed class UnwrittenChanges
     /// <summary>Whether checkpoints should begin: none is running, and the changes have reached their limit or fill a file.</summary>
     public bool AreDue => _total.RunningCheckpoints == 0 && (_total.Bytes >= MaxDueBytes || FillsFile);
 
+    /// <summary>Whether a replica will begin a checkpoint once it has applied its present log entry.</summary>
+    public bool HasDeferredCheckpoints => _total.DeferredCheckpoints > 0;
+
     // Each checkpoint also writes its head, whatever has changed. So a large head must be matched by more changes.
     private bool FillsFile => _total.FileBytes >= UsualFileBytes + _total.HeadBytes;
 
@@ -108,18 +111,21 @@ internal sealed class UnwrittenChanges
     /// <param name="FileBytes">About what a checkpoint writes of them.</param>
     /// <param name="HeadBytes">The size of a checkpoint's head: the replica's state apart from its records.</param>
     /// <param name="RunningCheckpoints">The checkpoints under way.</param>
-    private readonly record struct Backlog(long Bytes, long FileBytes, long HeadBytes, int RunningCheckpoints)
+    /// <param name="DeferredCheckpoints">The checkpoints that wait for the end of a log entry.</param>
+    private readonly record struct Backlog(long Bytes, long FileBytes, long HeadBytes, int RunningCheckpoints, int DeferredCheckpoints)
     {
         public static Backlog Of(Replica replica) => new(
             replica.Cache!.UnwrittenBytes,
             replica.Cache.FileBytes,
             replica.Saves.HeadBytes,
-            replica.Saves.WritesCheckpoint ? 1 : 0);
+            replica.Saves.WritesCheckpoint ? 1 : 0,
+            replica.Saves.HasDeferredCheckpoint ? 1 : 0);
 
         public Backlog Replace(Backlog old, Backlog next) => new(
             Bytes - old.Bytes + next.Bytes,
             FileBytes - old.FileBytes + next.FileBytes,
             HeadBytes - old.HeadBytes + next.HeadBytes,
-            RunningCheckpoints - old.RunningCheckpoints + next.RunningCheckpoints);
+            RunningCheckpoints - old.RunningCheckpoints + next.RunningCheckpoints,
+            DeferredCheckpoints - old.DeferredCheckpoints + next.DeferredCheckpoints);
     }
 }

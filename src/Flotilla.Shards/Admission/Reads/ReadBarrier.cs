@@ -43,8 +43,8 @@ internal sealed class ReadBarrier(ReplicaContext context)
     /// <summary>Whether the read index of a ticket is applied.</summary>
     public bool IsPassed(Ticket ticket) => ticket.Index <= context.Machine.LastApplied;
 
-    /// <summary>Whether a lease gives a read index at this time, and that index is applied. A read then needs no ticket.</summary>
-    public bool IsPassedByLease(Instant now) => context.Raft.ReadIndexByLease(now) <= context.Machine.LastApplied;
+    /// <summary>Whether Raft has a read index without a round, and that index is applied. A read then needs no ticket.</summary>
+    public bool IsPassedWithoutRound(Instant now) => context.Raft.ReadIndexWithoutRound(now) <= context.Machine.LastApplied;
 
     /// <summary>One request for a read index. It can be used again.</summary>
     internal sealed class Ticket

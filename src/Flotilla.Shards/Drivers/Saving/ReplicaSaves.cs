@@ -64,6 +64,9 @@ public sealed class ReplicaSaves : ReplicaPart
     /// <summary>A checkpoint is being written.</summary>
     public bool WritesCheckpoint => _checkpoints.IsUnderWay;
 
+    /// <summary>A checkpoint was requested, and can begin once the paused log entry is completely applied.</summary>
+    public bool HasDeferredCheckpoint => _checkpoints.Requested && Machine.IsPaused;
+
     /// <summary>About how many bytes a checkpoint writes beside the changes, if all idempotency keys are new to the disk.</summary>
     public long HeadBytes => (Machine.IdempotencyKeyCount + Machine.RecordedResultCount) * HeadBytesPerResult;
 
@@ -195,6 +198,9 @@ public sealed class ReplicaSaves : ReplicaPart
     internal void Save()
     {
         BeginInstall();
+
+        // The request must outlast a paused entry. By its end the other replicas have begun their checkpoints, so Lag is no longer Due.
+        _checkpoints.Requested |= !WritesCheckpoint && Lag >= CheckpointLag.Due;
         if (!MaySave)
         {
             return;
@@ -213,7 +219,7 @@ public sealed class ReplicaSaves : ReplicaPart
 
         // If a snapshot file is newer than the checkpoint, a restart would have to import that file. A new checkpoint avoids this.
         var hasNewerSnapshot = HasCheckpoints && (Raft.Files.UnderWay ?? Raft.SavedIndex) > Raft.CheckpointIndex;
-        _checkpoints.Requested |= !WritesCheckpoint && (hasNewerSnapshot || Lag >= CheckpointLag.Due);
+        _checkpoints.Requested |= !WritesCheckpoint && hasNewerSnapshot;
         if (Machine.Store.Cache is not null && _checkpoints.IsDue(Machine.Records.Bytes, HeadBytes, Now))
         {
             // On a nearly full disk the watch events are not saved, so that the space is left for compactions.

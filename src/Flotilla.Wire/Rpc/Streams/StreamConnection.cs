@@ -54,7 +54,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
     private readonly CancellationTokenSource _closed = new();
     private readonly SemaphoreSlim _windowOpened = new(0);
     private readonly int _maxMessageBytes;
-    private readonly EventLoop _loop;
+    private volatile EventLoop _loop;
     private SocketWriter _out = null!;
     private Stream _in = null!;
     private LoopSocket? _socket;
@@ -232,6 +232,9 @@ internal abstract class StreamConnection : RpcDuplexEnd
     }
 
     /// <inheritdoc/>
+    public override void MoveTo(EventLoop loop) => _loop = loop;
+
+    /// <inheritdoc/>
     public override void Abort()
     {
         lock (_gate)
@@ -296,6 +299,12 @@ internal abstract class StreamConnection : RpcDuplexEnd
                 {
                     return;
                 }
+            }
+
+            // Only this task may move the socket, because only it reads and closes the socket.
+            if (_socket!.Loop != _loop)
+            {
+                _socket.MoveTo(_loop);
             }
 
             // Move the incomplete frame to the front, and receive more after it.

@@ -112,7 +112,19 @@ internal sealed class HostFaults(WholeRun run)
     {
         for (var i = 0; i < 10; i++)
         {
-            Network.Reset(node.Host, run.Random.Next(4) == 0 ? run.World.Client : run.Pick(run.Supervisor.Nodes).Host);
+            var other = run.Random.Next(4) == 0 ? run.World.Client : run.Pick(run.Supervisor.Nodes).Host;
+
+            // Nodes with several loops have several streams to each other, and any one of them may break alone.
+            var breaksOneOnly = run.Settings.HasSeveralLoops && i % 2 == 0;
+            if (breaksOneOnly && Network.ConnectionsBetween(node.Host, other) is { Count: > 0 } connections)
+            {
+                run.Pick(connections).Reset();
+            }
+            else
+            {
+                Network.Reset(node.Host, other);
+            }
+
             await run.PauseAsync(0.2);
         }
     }

@@ -1,6 +1,8 @@
 using Flotilla.Node.Tests.Clusters;
+using Flotilla.Shards.Requests;
 using Flotilla.Testing.Machines;
 using Flotilla.Topology;
+using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Tests;
 
@@ -64,11 +66,39 @@ public sealed class LoopStreamTests
         }
 
         await Claim.WithinAsync(
-            failsSilently ? 3.3 : 0.2,
+            failsSilently ? 4.6 : 0.2,
             () => !streams.Exists(static stream => stream.IsOpen) && StreamsBetween(leader, follower).Count == Loops,
             "new streams have replaced all the old ones");
-        await writers.MoreAsync(10, stall: 3.5);
+        await writers.MoreAsync(10, stall: 4.8);
         await writers.CheckAsync(leader.Gateway);
+    }
+
+    [SimulatedFact]
+    public async Task A_peer_counts_as_alive_while_only_its_main_stream_is_silent()
+    {
+        var cluster = await StartAsync();
+        var (leader, follower, _) = cluster.Roles();
+        await using var writers = new Writers(follower.Gateway);
+        StreamsBetween(leader, follower)[0].Drop();
+        await Claim.ThroughoutAsync(
+            2.4, () => follower.Gateway.Status.Nodes.All(static node => node.Alive), "the follower hears the leader on another stream");
+        await writers.CheckAsync(leader.Gateway);
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_loop_stream_is_not_read_until_the_peer_has_reported_its_clock()
+    {
+        var node = (await SimulatedCluster.StartAsync(1, shards: 1, replicas: 1, static options => options with { Loops = Loops }))[0];
+        var main = await OpenAsync(node, streamNumber: 0, connectionNumber: 7);
+        var loopStream = await OpenAsync(node, streamNumber: 1, connectionNumber: 7);
+        await OpenAsync(node, streamNumber: 2, connectionNumber: 7);
+        await loopStream.SendAsync(static frame => frame.Requests.Add(CallRequest.Get(1, new ShardId(1), 0, 1000, "k"u8.ToArray(), false)));
+        var reply = loopStream.ReplyAsync(id: 1);
+        await Claim.ThroughoutAsync(0.3, () => !reply.IsCompleted, "the request waits");
+
+        await main.AnswerPingAsync();
+        await reply.TakesAtMost(0.01);
+        Assert.Equal(ResultCode.NotFound, (await reply)?.Code);
     }
 
     [SimulatedFact(Seeds = "1..8")]

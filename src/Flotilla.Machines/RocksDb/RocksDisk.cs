@@ -37,6 +37,7 @@ public sealed partial class RocksDisk : IRecordDisk
     private readonly CompactionGuard _compactionGuard;
     private readonly BackgroundErrors _backgroundErrors;
     private RocksSettings _settings;
+    private long _largestNewFileBytes;
     private IOException? _failure; // once set, no commit may follow
     private bool _hasHardLinks = true;
 
@@ -170,7 +171,7 @@ public sealed partial class RocksDisk : IRecordDisk
             throw new IOException($"An earlier commit has failed. {_failure.Message}", _failure);
         }
 
-        var settings = _settings.ForSpace(_files.FreeBytes - ReservedBytes, Bytes) with { Compresses = Compresses };
+        var settings = _settings.ForSpace(_files.FreeBytes - ReservedBytes, Bytes, _largestNewFileBytes) with { Compresses = Compresses };
         Apply(settings);
         var files = new CommitFiles(_folder, settings);
         try
@@ -179,7 +180,10 @@ public sealed partial class RocksDisk : IRecordDisk
             files.Finish();
             if (files.Names.Count > 0)
             {
-                Ingest([.. files.Names.Select(_files.PathOf)]);
+                // Only a commit's first file must await a compaction. Further files have rising keys.
+                string[] paths = [.. files.Names.Select(_files.PathOf)];
+                _largestNewFileBytes = Math.Max(_largestNewFileBytes, new FileInfo(paths[0]).Length);
+                Ingest(paths);
             }
         }
         catch (IOException e) when (IsFinal(e))

@@ -12,10 +12,13 @@ internal sealed record RocksSettings(long CacheBytes, bool Compresses, bool IsLa
     private const int MaxThreads = 8;
     private const long CacheBytesPerThread = 8 << 20;
 
-    /// <summary>More than the largest lazy compaction writes: 64 checkpoints of 48 MiB, and a first level of 1 GiB.</summary>
-    private const long LazyCompactionBytes = 4L << 30;
-
+    // The largest lazy compaction rewrites the first level together with a full backlog of new files.
     private const long MaxLazyFirstLevelBytes = 1L << 30;
+    private const int MaxLazyNewFiles = 64;
+
+    /// <summary>The usual size of a checkpoint's file on a large node. Several event loops together may write larger ones.</summary>
+    private const long UsualNewFileBytes = 48 << 20;
+
     private const int MaxFirstLevelSteps = 12;
     private const int LazyLevelGrowth = 6;
 
@@ -128,10 +131,13 @@ internal sealed record RocksSettings(long CacheBytes, bool Compresses, bool IsLa
     /// </summary>
     /// <param name="spareBytes">The free space beyond <see cref="IRecordDisk.ReservedBytes"/>.</param>
     /// <param name="fileBytes">The size of the database.</param>
-    public RocksSettings ForSpace(long spareBytes, long fileBytes)
+    /// <param name="newFileBytes">The size of the largest file that a commit has added for compaction; 0 if there is none yet.</param>
+    public RocksSettings ForSpace(long spareBytes, long fileBytes, long newFileBytes = 0)
     {
+        var compactionBytes = MaxLazyFirstLevelBytes + (MaxLazyNewFiles * Math.Max(UsualNewFileBytes, newFileBytes));
+
         // Becoming lazy takes twice the space of staying lazy, so that the settings do not flap.
-        var neededBytes = LazyCompactionBytes + (fileBytes / 4);
+        var neededBytes = compactionBytes + (fileBytes / 4);
 
         // A larger level 1 saves a further level, but it may be all garbage. So it grows with the database, in steps to keep changes rare.
         var steps = Math.Min(1 + (fileBytes / LazyLevelGrowth / FirstLevelBytes), MaxFirstLevelSteps);

@@ -251,7 +251,6 @@ internal sealed partial class Gossip : IAsyncDisposable
             if (link.Session is { } session)
             {
                 session.Pulse();
-                Array.ForEach(session.LoopStreams, static stream => stream.Pulse());
                 if (!link.IsRouter)
                 {
                     reachable.Add(link.Peer.Value);

@@ -25,5 +25,5 @@ internal sealed class KnownCluster(ClusterState cluster, PeerTransport transport
     public bool Reaches(NodeId node) => transport.LinkOf(node)?.Session is not null && cluster.IsAlive(node);
 
     /// <inheritdoc/>
-    public bool IsSuspect(NodeId node) => transport.LinkOf(node)?.Streams.Any(static stream => stream.IsSuspect) == true;
+    public bool IsSuspect(NodeId node) => transport.LinkOf(node)?.Streams.Any(static stream => stream.Activity.IsSuspect) == true;
 }

@@ -149,7 +149,7 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
             {
                 if (isSilent)
                 {
-                    stream.Suspect();
+                    stream.Activity.Suspect();
                 }
 
                 var node = stream.Remote.Node;

@@ -12,12 +12,7 @@ namespace Flotilla.Node.Network;
 /// register messages (the replication of the modes quorum and async) are repeated by their protocols, so at the limit the oldest are
 /// dropped. Requests are refused. Publications (pub/sub messages) are dropped too, and the receiver is told of the loss.</para>
 /// </summary>
-/// <param name="maxBytes">The limit in bytes for Raft messages. Requests and answers have the same limit.</param>
-/// <param name="streams">
-/// The number of streams to the peer. They divide <paramref name="maxBytes"/> for their register messages, because nothing else limits the
-/// total of these. Raft and the gateway limit their own traffic over all streams.
-/// </param>
-internal sealed class OutboundQueue(int maxBytes, int streams = 1)
+internal sealed class OutboundQueue
 {
     private const int MaxGossipBytes = 4 << 20;
     private const int MaxMoveBytes = 16 << 20;
@@ -32,15 +27,37 @@ internal sealed class OutboundQueue(int maxBytes, int streams = 1)
     private readonly List<int> _messageSizes = [];
     private readonly List<int> _registerSizes = [];
     private readonly Queue<Publication> _publications = new();
+    private readonly int _maxBytes;
+    private readonly QueueBudget _messages;
+    private readonly QueueBudget _registers;
+    private readonly QueueBudget _calls;
     private PeerFrame _filling = new();
     private PeerFrame _sending = new();
-    private int _bytesOfMessages;
-    private int _bytesOfRegisters;
-    private int _bytesOfCalls;
     private int _bytesOfGossip;
     private int _bytesOfMoves;
     private int _bytesOfPublications;
     private bool _pulse;
+
+    /// <summary>Creates the queue of a main stream.</summary>
+    /// <param name="maxBytes">
+    /// The limit in bytes for Raft messages. Register messages have the same limit, and so do requests and answers.
+    /// </param>
+    public OutboundQueue(int maxBytes)
+    {
+        _maxBytes = maxBytes;
+        _messages = new QueueBudget(new(), maxBytes);
+        _registers = new QueueBudget(new(), maxBytes);
+        _calls = new QueueBudget(new(), maxBytes);
+    }
+
+    /// <summary>Creates the queue of a loop stream, which shares the limits of the main stream's queue.</summary>
+    public OutboundQueue(OutboundQueue main)
+    {
+        _maxBytes = main._maxBytes;
+        _messages = main._messages.ForAnotherQueue();
+        _registers = main._registers.ForAnotherQueue();
+        _calls = main._calls.ForAnotherQueue();
+    }
 
     /// <summary>An answer waits to be sent.</summary>
     public bool HasReplies => _filling.Replies.Count > 0;
@@ -52,41 +69,32 @@ internal sealed class OutboundQueue(int maxBytes, int streams = 1)
     public void Add(GroupId group, Message message)
     {
         var cost = PeerFrame.ApproximateBytes(message);
-        if (_bytesOfMessages + cost > maxBytes)
-        {
-            DropOldest(_filling.Messages, _messageSizes, ref _bytesOfMessages, _bytesOfMessages + cost - maxBytes);
-        }
-
+        MakeSpace(_filling.Messages, _messageSizes, _messages, cost);
         _filling.Messages.Add(new PeerEnvelope(group, message));
         _messageSizes.Add(cost);
-        AddToWaitingBytes(ref _bytesOfMessages, cost);
+        _messages.Add(cost);
     }
 
     /// <summary>Adds a register message, and drops the oldest ones if necessary. Their senders have repeated them by then.</summary>
     public void Add(in RegisterEnvelope register)
     {
-        var excessBytes = _bytesOfRegisters + register.Cost - (maxBytes / streams);
-        if (excessBytes > 0)
-        {
-            DropOldest(_filling.Registers, _registerSizes, ref _bytesOfRegisters, excessBytes);
-        }
-
+        MakeSpace(_filling.Registers, _registerSizes, _registers, register.Cost);
         _filling.Registers.Add(register);
         _registerSizes.Add(register.Cost);
-        AddToWaitingBytes(ref _bytesOfRegisters, register.Cost);
+        _registers.Add(register.Cost);
     }
 
     /// <summary>Adds a request. Returns false if it does not fit.</summary>
     public bool TryAdd(in CallRequest request)
     {
         var cost = PeerFrame.ApproximateBytes(request);
-        if (_bytesOfCalls + cost > maxBytes && _bytesOfCalls > 0)
+        if (_calls.ExcessWith(cost) > 0 && _calls.Own > 0)
         {
             return false;
         }
 
         _filling.Requests.Add(request);
-        AddToWaitingBytes(ref _bytesOfCalls, cost);
+        _calls.Add(cost);
         return true;
     }
 
@@ -94,7 +102,7 @@ internal sealed class OutboundQueue(int maxBytes, int streams = 1)
     public void Add(in CallReply reply)
     {
         _filling.Replies.Add(reply);
-        AddToWaitingBytes(ref _bytesOfCalls, PeerFrame.ApproximateBytes(reply));
+        _calls.Add(PeerFrame.ApproximateBytes(reply));
     }
 
     /// <summary>Adds a gossip message, and drops the oldest ones if necessary. Later exchanges replace them.</summary>
@@ -127,7 +135,7 @@ internal sealed class OutboundQueue(int maxBytes, int streams = 1)
     /// </summary>
     public void Add(in Publication publication)
     {
-        var fits = _bytesOfPublications == 0 || _bytesOfPublications + publication.Cost <= Math.Min(maxBytes, MaxPublicationBytes);
+        var fits = _bytesOfPublications == 0 || _bytesOfPublications + publication.Cost <= Math.Min(_maxBytes, MaxPublicationBytes);
         if (publication.IsControl || fits)
         {
             Enqueue(publication);
@@ -177,7 +185,7 @@ internal sealed class OutboundQueue(int maxBytes, int streams = 1)
 
     /// <summary>The approximate bytes that wait.</summary>
     public long Bytes =>
-        (long)_bytesOfMessages + _bytesOfRegisters + _bytesOfCalls + _bytesOfGossip + _bytesOfMoves + _bytesOfPublications;
+        (long)_messages.Own + _registers.Own + _calls.Own + _bytesOfGossip + _bytesOfMoves + _bytesOfPublications;
 
     /// <summary>Sends the next frame even if it is empty, as a sign of life.</summary>
     public void Pulse() => _pulse = true;
@@ -208,9 +216,9 @@ internal sealed class OutboundQueue(int maxBytes, int streams = 1)
         _registerSizes.Clear();
         _bytesOfGossip = 0;
         _bytesOfMoves = 0;
-        AddToWaitingBytes(ref _bytesOfMessages, -_bytesOfMessages);
-        AddToWaitingBytes(ref _bytesOfRegisters, -_bytesOfRegisters);
-        AddToWaitingBytes(ref _bytesOfCalls, -_bytesOfCalls);
+        _messages.Add(-_messages.Own);
+        _registers.Add(-_registers.Own);
+        _calls.Add(-_calls.Own);
         return _sending;
     }
 
@@ -220,15 +228,15 @@ internal sealed class OutboundQueue(int maxBytes, int streams = 1)
         _bytesOfPublications += publication.IsControl ? 0 : publication.Cost;
     }
 
-    // Changes a byte count together with the metric for all queues.
-    private static void AddToWaitingBytes(ref int waiting, int bytes)
+    // Drops the oldest messages of this queue until further bytes fit into the limit, or until it has none left.
+    private static void MakeSpace<T>(List<T> messages, List<int> costs, QueueBudget budget, int bytes)
     {
-        waiting += bytes;
-        NodeMetrics.PeerQueueBytes.Add(bytes);
-    }
+        var bytesToFree = budget.ExcessWith(bytes);
+        if (bytesToFree <= 0)
+        {
+            return;
+        }
 
-    private static void DropOldest<T>(List<T> messages, List<int> costs, ref int waiting, int bytesToFree)
-    {
         var freed = 0;
         var dropped = 0;
         foreach (var cost in CollectionsMarshal.AsSpan(costs))
@@ -244,7 +252,7 @@ internal sealed class OutboundQueue(int maxBytes, int streams = 1)
 
         costs.RemoveRange(0, dropped);
         messages.RemoveRange(0, dropped);
-        AddToWaitingBytes(ref waiting, -freed);
+        budget.Add(-freed);
         NodeMetrics.MessagesDropped.Add(dropped);
     }
 }

@@ -12,6 +12,7 @@ internal sealed class PeerClock
     private const long Unknown = long.MinValue;
     private const ulong MaxPlausibleMs = long.MaxValue / 2; // A larger time could overflow in the calculations.
 
+    private readonly TaskCompletionSource _firstAnswer = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private ClockReading _pinged;
     private long _aheadMs = Unknown;
     private long _originMs = Unknown;
@@ -24,6 +25,9 @@ internal sealed class PeerClock
     /// unknown. Adding the monotonic time gives the peer's current time.
     /// </summary>
     public long? OriginMs => Volatile.Read(ref _originMs) is var originMs and not Unknown ? originMs : null;
+
+    /// <summary>Completes when the peer has reported its time for the first time.</summary>
+    public Task FirstAnswer => _firstAnswer.Task;
 
     /// <summary>A ping is sent.</summary>
     public void Pinged(ClockReading now) => _pinged = now;
@@ -47,5 +51,6 @@ internal sealed class PeerClock
         var earliestOriginMs = theirsMs - Math.Max(_pinged.MonotonicMs, now.MonotonicMs);
         var latestOriginMs = theirsMs - _pinged.MonotonicMs;
         Volatile.Write(ref _originMs, Math.Clamp(OriginMs ?? now.OriginMs, earliestOriginMs, latestOriginMs));
+        _firstAnswer.TrySetResult();
     }
 }

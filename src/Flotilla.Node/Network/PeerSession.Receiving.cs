@@ -14,7 +14,7 @@ internal sealed partial class PeerSession
             while (_stream.TryRead(out var bytes))
             {
                 PeerCodec.Decode(bytes, frame);
-                Volatile.Write(ref _lastHeardUs, NodeClock.Now.Microseconds);
+                Activity.NoteHeard();
                 Receive(frame);
             }
         }
@@ -61,8 +61,8 @@ internal sealed partial class PeerSession
         if (frame.LoopLagMs > 0)
         {
             // The peer sends a lag of 0 as 1, because 0 would mean "not reported".
-            _peerLoopLagMs = frame.LoopLagMs == 1 ? 0 : (int)Math.Min(frame.LoopLagMs, LoopLagMeter.LongestMs);
-            _events.OnLoopLag(Remote, _peerLoopLagMs);
+            Activity.PeerLoopLagMs = frame.LoopLagMs == 1 ? 0 : (int)Math.Min(frame.LoopLagMs, LoopLagMeter.LongestMs);
+            _events.OnLoopLag(Remote, Activity.PeerLoopLagMs);
         }
 
         HandlePingAndPong(frame.Ping, frame.Pong, frame.ClockMs);

@@ -14,9 +14,6 @@ namespace Flotilla.Node.Network;
 /// </summary>
 internal sealed partial class PeerSession : IPublicationStream
 {
-    /// <summary>The longest silence that overload can excuse.</summary>
-    private const int MaxSilenceMs = 10_000;
-
     private const int JustSentMs = 150;
 
     private readonly Lock _gate = new();
@@ -35,13 +32,10 @@ internal sealed partial class PeerSession : IPublicationStream
     private bool _closed;
     private bool _sendingReplies;
     private volatile bool _dirty; // Something was queued since the sending task was last woken.
-    private long _lastHeardUs;
     private long _lastSentUs;
-    private long _suspectedAtUs;
     private long _reportedDiskSpace;
     private int _reportedPercent;
     private int _reportedLoopLag;
-    private volatile int _peerLoopLagMs;
 
     /// <summary>Creates a session. It calls <paramref name="onForward"/> when a request begins to wait; that must not block.</summary>
     public PeerSession(RpcDuplex stream, Hello remote, ulong clusterId, OutboundQueue queue, IPeerEvents events, Action onForward)
@@ -53,7 +47,7 @@ internal sealed partial class PeerSession : IPublicationStream
         _clusterId = clusterId;
         _queue = queue;
         Remote = remote;
-        _lastHeardUs = NodeClock.Now.Microseconds;
+        Activity = new StreamActivity(events);
     }
 
     /// <summary>The process at the other end.</summary>
@@ -86,25 +80,14 @@ internal sealed partial class PeerSession : IPublicationStream
     /// <inheritdoc cref="PeerClock.AheadMs"/>
     public long? ClockAheadMs => Clock.AheadMs;
 
-    /// <summary>When something last arrived from the other side.</summary>
-    public Instant LastHeard => new(Volatile.Read(ref _lastHeardUs));
+    /// <summary>What has arrived on this stream alone.</summary>
+    public StreamActivity Activity { get; }
 
-    /// <summary>
-    /// Whether nothing has arrived for this many milliseconds. While the event loops of either process lag, a longer silence is tolerated,
-    /// because a new connection would only add to the overload.
-    /// </summary>
-    public bool IsSilent(double ms)
-    {
-        var silenceMs = NodeClock.Now.MsSince(LastHeard);
-        var excusedMs = Math.Min(4 * Math.Max(_peerLoopLagMs, _events.LoopLagMs), MaxSilenceMs);
-        return silenceMs > Math.Max(ms, excusedMs);
-    }
+    /// <summary>When something last arrived from the other side, on any of <see cref="AllStreams"/>.</summary>
+    public Instant LastHeard => LoopStreams.Aggregate(Activity.LastHeard, static (last, stream) => Instant.Max(last, stream.LastHeard));
 
-    /// <summary>Nothing has arrived since a request waited for an answer in vain.</summary>
-    public bool IsSuspect => Volatile.Read(ref _suspectedAtUs) > Volatile.Read(ref _lastHeardUs);
-
-    /// <summary>Reports that a request waited for an answer in vain, and nothing else arrived meanwhile.</summary>
-    public void Suspect() => Volatile.Write(ref _suspectedAtUs, NodeClock.Now.Microseconds);
+    /// <summary>Whether <see cref="AllStreams"/> have been silent for this many milliseconds.</summary>
+    public bool IsSilent(double ms) => Activity.IsSilent(ms) && AreLoopStreamsSilent(ms);
 
     /// <summary>Requests wait for answers of the other side.</summary>
     public bool HasForwards
@@ -249,7 +232,7 @@ internal sealed partial class PeerSession : IPublicationStream
         return answered.IsCompleted;
     }
 
-    /// <summary>Requests the other side's time. Earlier releases do not report it.</summary>
+    /// <summary>Sends a ping, which requests the other side's time. Earlier releases do not report it.</summary>
     public void CompareClocks()
     {
         lock (_gate)
@@ -372,6 +355,8 @@ internal sealed partial class PeerSession : IPublicationStream
 
         return true;
     }
+
+    private bool AreLoopStreamsSilent(double ms) => Array.TrueForAll(LoopStreams, stream => stream.IsSilent(ms));
 
     private void Ping()
     {

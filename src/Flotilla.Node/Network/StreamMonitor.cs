@@ -14,6 +14,9 @@ internal sealed class StreamMonitor : IAsyncDisposable
     /// <summary>The interval of the checks while no request waits, in milliseconds.</summary>
     private const int IdleIntervalMs = 500;
 
+    /// <summary>One of several streams to a peer is pinged after this many milliseconds of silence.</summary>
+    private const int ProbeAfterMs = 1000;
+
     private readonly TransportContext _context;
     private readonly PeriodicCheck _streams;
     private readonly PeriodicCheck _certificates;
@@ -81,7 +84,7 @@ internal sealed class StreamMonitor : IAsyncDisposable
             {
                 session.Close();
             }
-            else if (session.AllStreams.Any(stream => stream.IsSilent(_context.Options.SilenceMs)))
+            else if (session.IsSilent(_context.Options.SilenceMs) || ProbeSilentStreams(session, now))
             {
                 if (session.Close())
                 {
@@ -104,6 +107,35 @@ internal sealed class StreamMonitor : IAsyncDisposable
         return _isIdle ? IdleIntervalMs : BusyIntervalMs;
 
         static bool HasForwards(PeerLink link) => link.Streams.Any(static stream => stream.HasForwards);
+    }
+
+    /// <summary>
+    /// One of several streams to a peer may be silent because no shard uses it, or because it has failed. This method pings such streams,
+    /// and returns true if a ping has gone unanswered. The peer's event loop answers, so a busy thread pool there does no harm.
+    /// </summary>
+    private bool ProbeSilentStreams(PeerSession main, Instant now)
+    {
+        if (main.LoopStreams.Length == 0)
+        {
+            return false;
+        }
+
+        foreach (var stream in main.AllStreams.Where(static stream => stream.Activity.IsSilent(ProbeAfterMs)))
+        {
+            var activity = stream.Activity;
+            var awaitsAnswer = activity.ProbedAt > activity.LastHeard;
+            if (!awaitsAnswer)
+            {
+                activity.ProbedAt = now;
+                stream.CompareClocks();
+            }
+            else if (now.MsSince(activity.ProbedAt) > _context.Options.SilenceMs && activity.IsSilent(_context.Options.SilenceMs))
+            {
+                return true;
+            }
+        }
+
+        return false;
     }
 
     /// <summary>

@@ -30,14 +30,15 @@ internal sealed class StreamRunner(TransportContext context, StreamMonitor monit
             }
         }
 
-        return new(stream, remote, self.ClusterId, NewQueue(), context.Events, monitor.OnForward)
+        var queue = new OutboundQueue(context.Options.MaxQueueBytes);
+        return new(stream, remote, self.ClusterId, queue, context.Events, monitor.OnForward)
         {
             IsPreferred = isDialledHere ? self.Node.CompareTo(remote.Node) < 0 : remote.Node.CompareTo(self.Node) < 0,
-            LoopStreams = Array.ConvertAll(
-                loopStreams, each => new PeerSession(each, remote, self.ClusterId, NewQueue(), context.Events, monitor.OnForward)),
+            LoopStreams = Array.ConvertAll(loopStreams, NewLoopSession),
         };
 
-        OutboundQueue NewQueue() => new(context.Options.MaxQueueBytes, streams: loopStreams.Length + 1);
+        PeerSession NewLoopSession(RpcDuplex loopStream) =>
+            new(loopStream, remote, self.ClusterId, new OutboundQueue(queue), context.Events, monitor.OnForward);
     }
 
     /// <summary>Runs a session until it ends, then finds out whether the peer's process is gone.</summary>
@@ -100,25 +101,30 @@ internal sealed class StreamRunner(TransportContext context, StreamMonitor monit
         foreach (var stream in session.AllStreams)
         {
             stream.Close();
+            await stream.RunAsync();
         }
-
-        await RunAllStreamsAsync(session);
     }
 
     /// <summary>Runs a main stream and its loop streams. The end of any one of them ends them all. Returns the cause, or null.</summary>
-    private static async Task<Exception?> RunAllStreamsAsync(PeerSession main)
+    private async Task<Exception?> RunAllStreamsAsync(PeerSession main)
     {
-        var loopStreams = Array.ConvertAll(main.LoopStreams, RunLoopStreamAsync);
+        var loopStreams = Array.ConvertAll(main.LoopStreams, stream => RunLoopStreamAsync(stream, main));
         var cause = await main.RunAsync();
         Array.ForEach(main.LoopStreams, static stream => stream.Close());
-        await Waits.All(loopStreams);
-        return cause;
+        var causesOfLoopStreams = await Task.WhenAll(loopStreams);
+        return causesOfLoopStreams.OfType<Exception>().FirstOrDefault() ?? cause;
+    }
 
-        async Task RunLoopStreamAsync(PeerSession stream)
-        {
-            await stream.RunAsync();
-            await main.Ended.Within(LastFramesTimeout).Quietly();
-            main.Close();
-        }
+    /// <summary>Runs a loop stream. Returns the cause of its end if that has ended the main stream too, and otherwise null.</summary>
+    private async Task<Exception?> RunLoopStreamAsync(PeerSession stream, PeerSession main)
+    {
+        // No election may end before the peer's clock is known, or a leader with a wrong clock could expire records. On the main stream,
+        // the answer to the first ping comes before any vote. Other streams must wait for it.
+        await Waits.Any(main.Clock.FirstAnswer, main.Ended);
+        context.Events.OnClock();
+
+        var cause = await stream.RunAsync();
+        await main.Ended.Within(LastFramesTimeout).Quietly();
+        return main.Close() ? cause : null;
     }
 }

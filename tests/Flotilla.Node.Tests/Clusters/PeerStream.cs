@@ -52,5 +52,20 @@ internal sealed class PeerStream(RpcDuplex stream, ulong clusterId)
         return null;
     }
 
+    /// <summary>Reads until the node sends a ping, and answers it with the present time.</summary>
+    public async Task AnswerPingAsync()
+    {
+        var frame = new PeerFrame();
+        while (frame.Ping == 0 && await stream.WaitToReadAsync())
+        {
+            if (stream.TryRead(out var bytes))
+            {
+                PeerCodec.Decode(bytes, frame);
+            }
+        }
+
+        await SendAsync(answer => (answer.Pong, answer.ClockMs) = (frame.Ping, (ulong)NodeClock.Read().WallMs));
+    }
+
     public Task CloseAsync() => stream.DisposeAsync().AsTask();
 }

@@ -3,12 +3,36 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Tests.Parts;
 
-/// <summary>Published messages that wait for another node.</summary>
+/// <summary>Messages that wait for another node.</summary>
 public sealed class OutboundQueueTests
 {
     private const int KiB = 1 << 10;
 
     private readonly OutboundQueue _queue = new(maxBytes: 64 << 20);
+
+    [Fact]
+    public void The_streams_to_a_peer_share_one_limit_and_each_may_use_all_of_it()
+    {
+        var ofLoopStream = new OutboundQueue(_queue);
+        var message = new RegisterEnvelope(new(1), new byte[1000 * KiB]);
+        AddHundred(ofLoopStream);
+        Assert.InRange(ofLoopStream.Bytes, 63 << 20, 64 << 20);
+
+        AddHundred(_queue);
+        Assert.Equal(message.Cost, _queue.Bytes);
+
+        ofLoopStream.TakeAll();
+        AddHundred(_queue);
+        Assert.InRange(_queue.Bytes, 63 << 20, 64 << 20);
+
+        void AddHundred(OutboundQueue queue)
+        {
+            for (var i = 0; i < 100; i++)
+            {
+                queue.Add(message);
+            }
+        }
+    }
 
     [Fact]
     public void A_flood_of_publications_leaves_space_for_other_messages_in_each_frame()

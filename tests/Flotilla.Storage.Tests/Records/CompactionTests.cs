@@ -140,6 +140,11 @@ public sealed class CompactionTests : IDisposable
         Assert.Equal(isLazy, new RocksSettings(MiB, Compresses: true, wasLazy).ForSpace(spareGiB * GiB, fileBytes: 100 * GiB).IsLazy);
 
     [Theory]
+    [InlineData(48, true), InlineData(140, true), InlineData(150, false)]
+    public void Lazy_compactions_need_space_for_a_full_backlog_of_the_largest_new_files(int newFileMiB, bool isLazy) =>
+        Assert.Equal(isLazy, WithEightCores.ForSpace(spareBytes: 10 * GiB, fileBytes: 0, newFileMiB * MiB).IsLazy);
+
+    [Theory]
     [InlineData(10, 0, 32), InlineData(10, 1, 192), InlineData(10, 100, 384), InlineData(1000, 1, 256), InlineData(1000, 100, 1024)]
     public void The_first_level_of_lazy_compactions_grows_with_the_records_up_to_a_limit(int cacheMiB, int fileGiB, int levelMiB)
     {

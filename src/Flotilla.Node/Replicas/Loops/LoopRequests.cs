@@ -57,6 +57,7 @@ internal sealed class LoopRequests(LoopServices services)
 
         Begun++;
         target.Calls.CountRead();
+        target.Cache.NoteLookups(target.Replica);
         if (!isOnlyVoter)
         {
             NodeMetrics.LeaseReads.Add(1);

@@ -61,6 +61,9 @@ internal sealed class CacheGauge
         cache.Records.MaxLongBytes = MaxLongBytes;
     }
 
+    /// <summary>Updates only the <see cref="Lookups"/>. Called on the loop, after a read that needed no flush.</summary>
+    public void NoteLookups(Replica replica) => Lookups = replica.Admission.Lookups;
+
     /// <summary>Updates the figures from the replica. Called on the loop, after a flush.</summary>
     public void Note(Replica replica, Instant now)
     {
@@ -72,7 +75,7 @@ internal sealed class CacheGauge
         SlabBytes = cache.SlabBytes;
         IsWarm = cache.IsWarm;
         HasCheckpoints = replica.Saves.HasCheckpoints;
-        Lookups = replica.Admission.Lookups;
+        NoteLookups(replica);
         CheckpointBytes = UnwrittenBytes + replica.Saves.HeadBytes;
 
         // The warning becomes due a fixed time after writes began to wait, and is cancelled when they no longer wait.

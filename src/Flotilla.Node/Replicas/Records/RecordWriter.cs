@@ -44,8 +44,8 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
     private readonly WorkLane _lane = new("record-writer", failed);
     private readonly ArrayBufferWriter<byte> _buffer = new();
     private readonly CompactionWait _compactions = new();
+    private readonly HashSet<ShardLoop> _loopsWithMore = []; // The loops whose further checkpoints are about to join the next batch.
     private List<(HostedReplica, StateCheckpoint)>? _joinableBatch; // The last queued work, if checkpoints can still join it.
-    private bool _expectsMore; // Whether further checkpoints are about to join that batch.
     private long _changes;
     private long _reportsLagUntilUs = long.MinValue;
     private int _waitingCheckpoints;
@@ -74,13 +74,19 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
         || NodeClock.Now.Microseconds < Volatile.Read(ref _reportsLagUntilUs);
 
     /// <summary>Writes checkpoints in one commit, and tells their replicas.</summary>
-    /// <param name="batch">The checkpoints.</param>
+    /// <param name="batch">One or more checkpoints, all from the same loop.</param>
     /// <param name="moreFollow">Whether to wait briefly for further checkpoints, because one large file needs less compaction.</param>
     public void Write(IReadOnlyList<(HostedReplica Hosted, StateCheckpoint Checkpoint)> batch, bool moreFollow)
     {
         lock (_gate)
         {
-            _expectsMore = moreFollow;
+            if (_joinableBatch is null)
+            {
+                _loopsWithMore.Clear();
+            }
+
+            var loop = batch[0].Hosted.Loop;
+            _ = moreFollow ? _loopsWithMore.Add(loop) : _loopsWithMore.Remove(loop);
             if (_joinableBatch is not null)
             {
                 _joinableBatch.AddRange(batch);
@@ -248,7 +254,7 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
     {
         lock (_gate)
         {
-            return _expectsMore && _joinableBatch == batch;
+            return _loopsWithMore.Count > 0 && _joinableBatch == batch;
         }
     }
 

@@ -16,14 +16,19 @@ namespace Flotilla.Wire.Rpc.Streams;
 internal sealed class StreamListener(
     Func<string, RpcDuplex, Task<RpcStatus>> serve, Credentials? credentials, EventLoops loops, ILogger log)
 {
-    /// <summary>How many streams get priority over all clients. Further ones are served, and counted, like any other client.</summary>
-    private const int MaxStreams = 256;
+    private const int MaxStreamsPerLoop = 256;
 
     private const int MaxPeekBytes = 4 << 10;
 
     private readonly TlsConnections? _tls = credentials is null ? null : new(credentials, StreamConnection.Protocol, log);
     private readonly List<AcceptedStream> _open = [];
     private bool _stopped;
+
+    /// <summary>
+    /// How many streams get priority over all clients. Further ones are served, and counted, like any other client. A peer opens a stream
+    /// for each loop, so the limit grows with the loops, as long as it leaves seven eighths of the file descriptors to others.
+    /// </summary>
+    private long MaxStreams => Math.Clamp(Machine.Current.MaxOpenFiles / 8, MaxStreamsPerLoop, MaxStreamsPerLoop * loops.All.Count);
 
     /// <summary>
     /// Takes over a connection that was just accepted, if it begins like a <see cref="DialledStream"/>. If not, nothing of it is read.

@@ -13,4 +13,7 @@ public sealed class QuotaRunTests
         string[] events = ["cache that has evicted", "protected record found", "script beside evictions", "quota removed", "recover"];
         SeedBlock.Of(WholeRun.FirstQuotaSeed, quick: 1, full: 8, soak: 200).Pass(Coverage.Of(events));
     }
+
+    [Fact, Slow]
+    public void The_counts_are_exact_after_a_report_that_overlaps_a_change_of_leader() => Assert.Null(WholeRun.Run(18_001_107).Failure);
 }

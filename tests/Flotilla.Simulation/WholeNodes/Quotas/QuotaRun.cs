@@ -139,7 +139,7 @@ internal sealed class QuotaRun
             await _areas.CheckAsync(area);
         }
 
-        var quotas = (await _quotas.RepeatAsync(HttpMethod.Get, "/quotas", body: null)).Json["quotas"]!.AsArray();
+        var quotas = await ReportAsync();
         foreach (var quota in quotas)
         {
             // A scan of a prefix has the records of inner quotas too.
@@ -161,6 +161,31 @@ internal sealed class QuotaRun
             WholeRun.Require(shard.All(shard.First().Equals), $"Quota: the replicas of shard {shard.Key} count {string.Join("; ", shard)}");
         }
     }
+
+    /// <summary>
+    /// A healed cluster may still balance its leaders. A report that overlaps such a transfer rightly says that it lacks the shard.
+    /// </summary>
+    private async Task<JsonArray> ReportAsync()
+    {
+        var leadersBefore = Leaders();
+        var report = await _quotas.RepeatAsync(HttpMethod.Get, "/quotas", body: null);
+        if (!Leaders().SequenceEqual(leadersBefore, StringComparer.Ordinal))
+        {
+            _run.Count("quota report during a change of leader");
+            await Claim.PassAsync(0.5);
+            report = await _quotas.RepeatAsync(HttpMethod.Get, "/quotas", body: null);
+        }
+
+        return report.Json["quotas"]!.AsArray();
+    }
+
+    private List<string> Leaders() =>
+    [
+        .. from node in _run.Supervisor.Nodes
+           from replica in node.Gateway.Status.Local
+           where replica.Role == Role.Leader
+           select $"{node.Host} leads shard {replica.Shard}",
+    ];
 
     private static bool Leads(WholeNode node) => node.Gateway.Status.Local.Any(static replica => replica.Role == Role.Leader);
 

@@ -26,7 +26,7 @@ internal static class CoreScenarios
         return new Scenario(name, $"{summary}, with the CPU time of the busiest thread", RoundAsync)
         {
             Setup = new Setup("--shards 4"),
-            Options = "--nodes 1 --clients 192 --records 10000 --value-bytes 100 --pipeline 1 --warm-up 8 --seconds 3",
+            Options = "--nodes 1 --clients 48 --records 10000 --value-bytes 100 --pipeline 1 --warm-up 8 --seconds 3",
             Prepare = FillAsync,
         };
 

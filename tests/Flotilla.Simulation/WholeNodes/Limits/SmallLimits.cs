@@ -31,7 +31,11 @@ internal static class SmallLimits
             MaxValueBytes = ValueBytes,
             MaxEntryBytes = 8 << 10,
             ApplyBytesPerFlush = 2 << 10,
-            Moves = options.Replica.Moves with { ChunkBytes = 8 << 10 },
+            Moves = options.Replica.Moves with
+            {
+                ChunkBytes = 8 << 10,
+                LargeSlotBytes = Math.Min(options.Replica.Moves.LargeSlotBytes, 16 << 10),
+            },
             Limits = run.Settings.HasSmallEntries ? Draw(run) : EntryLimits.Default,
         };
         run.World.Say($"{host} has {host.HeapBytes >> 20} MiB and {replica.Limits}");

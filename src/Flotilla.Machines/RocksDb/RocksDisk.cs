@@ -180,7 +180,7 @@ public sealed partial class RocksDisk : IRecordDisk
             files.Finish();
             if (files.Names.Count > 0)
             {
-                // Only a commit's first file must await a compaction. Further files have rising keys.
+                // Only the first file overlaps older ones and so adds to the next compaction. Further files have rising keys.
                 string[] paths = [.. files.Names.Select(_files.PathOf)];
                 _largestNewFileBytes = Math.Max(_largestNewFileBytes, new FileInfo(paths[0]).Length);
                 Ingest(paths);

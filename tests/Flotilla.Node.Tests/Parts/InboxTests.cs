@@ -35,6 +35,38 @@ public sealed class InboxTests
     }
 
     [Fact]
+    public void Deferred_writes_wake_nobody_until_a_read_follows_and_keep_their_order()
+    {
+        var wakes = 0;
+        var inbox = Make(1000, 1 << 20, () => wakes++);
+        inbox.DeferWrites();
+
+        Assert.Equal(Posted.Taken, inbox.TryPostCall(Input(1), 10, isWrite: true));
+        inbox.WakeReader();
+        Assert.Equal((true, 0), (inbox.IsEmpty, wakes));
+
+        Assert.Equal(Posted.Taken, inbox.TryPostCall(Input(2), 10));
+        inbox.WakeReader();
+        Assert.Equal((false, 1), (inbox.IsEmpty, wakes));
+        Assert.Equal([1UL, 2], Numbers(inbox.Take()));
+    }
+
+    [Fact]
+    public void Writes_are_deferred_only_while_they_are_few_and_only_until_the_next_step()
+    {
+        var inbox = Make(1000, 1 << 20);
+        inbox.DeferWrites();
+        inbox.TryPostCall(Input(1), 10, requests: RequestGathering.EnoughRequests - 1, isWrite: true);
+        Assert.True(inbox.IsEmpty);
+        inbox.TryPostCall(Input(2), 10, isWrite: true);
+        Assert.False(inbox.IsEmpty);
+
+        inbox.Take();
+        inbox.TryPostCall(Input(3), 10, isWrite: true);
+        Assert.False(inbox.IsEmpty);
+    }
+
+    [Fact]
     public void Over_the_bounds_calls_are_refused_and_reports_are_not()
     {
         var few = Make(2, 1 << 20);

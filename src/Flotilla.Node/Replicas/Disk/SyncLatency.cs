@@ -2,7 +2,7 @@ namespace Flotilla.Node.Replicas.Disk;
 
 /// <summary>
 /// Decides whether an event loop may write and sync the log itself, which saves a switch of threads. Reads and heartbeats wait meanwhile,
-/// so most of the last writes must have been quick, and none of them very slow. Not thread-safe.
+/// so most of the last writes must have been quick, and none of them very slow. One thread at a time may note a write; any may read.
 /// </summary>
 internal sealed class SyncLatency
 {
@@ -11,9 +11,9 @@ internal sealed class SyncLatency
     private static readonly TimeSpan VerySlow = TimeSpan.FromMilliseconds(10);
 
     // The number of quick writes minus the number of slow ones. It starts below zero, since nothing is known about the disk yet.
-    private int _balance = -MaxBalance;
+    private volatile int _balance = -MaxBalance;
 
-    /// <summary>A loop should write the next batch itself.</summary>
+    /// <summary>The next sync will probably end so soon that requests may wait for it.</summary>
     public bool IsQuick => _balance > 0;
 
     /// <summary>Records the duration of a write, including its sync.</summary>

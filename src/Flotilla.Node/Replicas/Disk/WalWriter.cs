@@ -1,5 +1,6 @@
 using System.Runtime.InteropServices;
 using Flotilla.Machines.Disk;
+using Flotilla.Machines.Sockets;
 using Flotilla.Node.Network;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Progress;
@@ -13,7 +14,7 @@ namespace Flotilla.Node.Replicas.Disk;
 /// <summary>
 /// Writes the node's log. A write takes the waiting batches of all loops, appends them, and makes them durable with one sync (group commit
 /// over all shards). It then sends the messages that waited for the sync, and reports to the loops. One thread writes at a time: the loop
-/// of the first batch while the loops have time and syncs are quick, and otherwise the log's own thread. The writer never retries after a
+/// of the batch while only that loop writes and syncs are quick, and otherwise the log's own thread. The writer never retries after a
 /// failure, because the contents of the disk are unknown after a failed sync: a second one may succeed although data was lost. The node
 /// stops, and no message or report leaves for data that is not durable.
 /// </summary>
@@ -30,7 +31,6 @@ internal sealed partial class WalWriter
     private readonly Executor _thread = Machine.Current.StartThread("wal-writer");
     private readonly TaskCompletionSource _stopped = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly Action _writeWaiting;
-    private readonly SyncLatency _syncLatency = new();
     private readonly List<HostedReplica> _awaitingReport = [];
     private readonly List<LoopInput> _reports = [];
     private readonly RegisterRecordWriter _records = new();
@@ -41,6 +41,7 @@ internal sealed partial class WalWriter
     private List<WalJob> _waiting = [];
     private List<WalJob> _taken = []; // The batches that are being written.
     private Writer _writer;
+    private EventLoop? _lastLoop; // The loop that offered to write the previous batch.
     private bool _mustSync;
     private bool _shortens;
     private bool _isReportAwaited;
@@ -89,6 +90,9 @@ internal sealed partial class WalWriter
 
     /// <summary>How long the batches take that need a sync.</summary>
     public SyncTimes SyncTimes { get; } = new();
+
+    /// <summary>Whether the last syncs were quick.</summary>
+    public SyncLatency SyncLatency { get; } = new();
 
     /// <summary>Why the log can't be written or read, or null. Any thread.</summary>
     public Stall? Stall
@@ -199,11 +203,16 @@ internal sealed partial class WalWriter
         }
     }
 
-    /// <summary>Lets the loop of the first batch write after its present pass, if syncs are quick and all batches allow that.</summary>
+    /// <summary>
+    /// Lets the loop of the first batch write after its present pass, if syncs are quick and that loop has the log to itself. While
+    /// several loops keep the log busy, a loop that writes would hold up the requests that the others pass to it.
+    /// </summary>
     private bool TryScheduleOnLoop()
     {
-        var mayWriteOnLoop = _syncLatency.IsQuick && _waiting.TrueForAll(static job => job.Loop is not null);
-        return mayWriteOnLoop && _waiting[0].Loop!.TryAfterPass(_writeWaiting);
+        var loop = _waiting[0].Loop;
+        var isAlone = _writer == Writer.Nobody || (loop == _lastLoop && _waiting.TrueForAll(job => job.Loop == loop));
+        _lastLoop = loop;
+        return loop is not null && isAlone && SyncLatency.IsQuick && loop.TryAfterPass(_writeWaiting);
     }
 
     private void End()
@@ -334,7 +343,7 @@ internal sealed partial class WalWriter
             NodeMetrics.WalBytes.Add(_wal.WrittenBytes - _bytesInMetric);
             _bytesInMetric = _wal.WrittenBytes;
             PrepareSpare();
-            _syncLatency.Note(Machine.Current.GetElapsedTime(_writeBeganAt));
+            SyncLatency.Note(Machine.Current.GetElapsedTime(_writeBeganAt));
             SyncTimes.Add(NodeClock.Now.MsSince(new Instant(_busySinceUs)));
         }
 

@@ -22,6 +22,9 @@ internal sealed class EffectBatch(LoopServices services)
     private readonly List<(HostedReplica, StateCheckpoint)> _checkpoints = [];
     private WalJob _job = WalJob.Rent();
 
+    /// <summary>The batch needs a sync that will probably be quick, and the report of that sync will cause another step.</summary>
+    public bool AwaitsQuickSync => _job.MustSync && _job.IsReportAwaited && services.Wal.SyncLatency.IsQuick;
+
     /// <summary>Flushes a replica, adds its effects to the batch, and tells the node what has changed in the replica.</summary>
     public void Flush(HostedReplica hosted, ClockReading clock)
     {

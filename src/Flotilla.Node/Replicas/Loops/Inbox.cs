@@ -23,6 +23,7 @@ internal sealed class Inbox(InboxBound calls, InboxBound messages, InboxBound re
     private Waiting _registers;
     private int _count;
     private volatile bool _needsStep;
+    private bool _defersWrites;
     private bool _closed;
 
     /// <summary>No input waits, except deferred ones. An input that another thread adds meanwhile is followed by a wake.</summary>
@@ -41,7 +42,8 @@ internal sealed class Inbox(InboxBound calls, InboxBound messages, InboxBound re
     }
 
     /// <summary>Adds client requests, unless too many wait or the loop has ended. The caller wakes the reader.</summary>
-    public Posted TryPostCall(in LoopInput input, long bytes, int requests = 1) => TryPost(input, ref _calls, calls, bytes, requests);
+    public Posted TryPostCall(in LoopInput input, long bytes, int requests = 1, bool isWrite = false) =>
+        TryPost(input, ref _calls, calls, bytes, requests, isWrite);
 
     /// <summary>Adds a Raft message; see <see cref="TryPostCall"/>.</summary>
     public Posted TryPostMessage(in LoopInput input, int bytes) => TryPost(input, ref _messages, messages, bytes);
@@ -64,7 +66,8 @@ internal sealed class Inbox(InboxBound calls, InboxBound messages, InboxBound re
 
             foreach (ref readonly var input in inputs)
             {
-                Add(input);
+                Append(input);
+                _needsStep = true;
             }
         }
 
@@ -83,6 +86,27 @@ internal sealed class Inbox(InboxBound calls, InboxBound messages, InboxBound re
             {
                 Append(input);
             }
+        }
+    }
+
+    /// <summary>
+    /// Until the next <see cref="Take"/>, a few writes of clients cause no step, so that they share the next log entry. Only for the
+    /// reader, and only if another input is sure to follow soon.
+    /// </summary>
+    public void DeferWrites()
+    {
+        lock (_gate)
+        {
+            _defersWrites = true;
+        }
+    }
+
+    /// <summary>Wakes the reader, unless only deferred inputs wait.</summary>
+    public void WakeReader()
+    {
+        if (_needsStep)
+        {
+            wake();
         }
     }
 
@@ -118,7 +142,7 @@ internal sealed class Inbox(InboxBound calls, InboxBound messages, InboxBound re
         }
     }
 
-    private Posted TryPost(in LoopInput input, ref Waiting waiting, InboxBound bound, long bytes, int items = 1)
+    private Posted TryPost(in LoopInput input, ref Waiting waiting, InboxBound bound, long bytes, int items = 1, bool isWrite = false)
     {
         lock (_gate)
         {
@@ -135,7 +159,9 @@ internal sealed class Inbox(InboxBound calls, InboxBound messages, InboxBound re
             }
 
             waiting = new Waiting(waiting.Items + items, waiting.Bytes + bytes);
-            Add(input);
+            var isDeferred = isWrite && _defersWrites && waiting.Items < RequestGathering.EnoughRequests;
+            Append(input);
+            _needsStep |= !isDeferred;
             return Posted.Taken;
         }
     }
@@ -144,15 +170,10 @@ internal sealed class Inbox(InboxBound calls, InboxBound messages, InboxBound re
     {
         _count = 0;
         _needsStep = false;
+        _defersWrites = false;
         _calls = default;
         _messages = default;
         _registers = default;
-    }
-
-    private void Add(in LoopInput input)
-    {
-        Append(input);
-        _needsStep = true;
     }
 
     private void Append(in LoopInput input)

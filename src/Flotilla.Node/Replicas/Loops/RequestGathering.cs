@@ -8,7 +8,7 @@ namespace Flotilla.Node.Replicas.Loops;
 internal sealed class RequestGathering
 {
     /// <summary>So many requests already share the fixed costs of a step well enough.</summary>
-    private const int EnoughRequests = 64;
+    public const int EnoughRequests = 64;
 
     /// <summary>The step follows once its passes have taken this long, because acknowledgements and votes wait for it too.</summary>
     private const double MaxGatheringMs = 3;

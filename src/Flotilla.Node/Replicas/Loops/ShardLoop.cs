@@ -120,7 +120,7 @@ internal sealed class ShardLoop : ILoopWork
     }
 
     /// <summary>Wakes the loop for the requests and messages in its inbox.</summary>
-    public void Wake() => _loop.Wake();
+    public void Wake() => _inbox.WakeReader();
 
     /// <summary>Adds a request. If the loop does not accept it, nothing was written, and the call still belongs to the caller.</summary>
     /// <param name="target">The replica.</param>
@@ -128,7 +128,7 @@ internal sealed class ShardLoop : ILoopWork
     /// <param name="more">Do not wake the loop; <see cref="Wake"/> follows.</param>
     public Posted TrySubmit(HostedReplica target, Attempt call, bool more = false)
     {
-        var posted = _inbox.TryPostCall(LoopInput.ForCall(target, call), call.Cost, call.Count);
+        var posted = _inbox.TryPostCall(LoopInput.ForCall(target, call), call.Cost, call.Count, isWrite: call.Kind == CallKind.Command);
         if (!more)
         {
             Wake();
@@ -427,6 +427,11 @@ internal sealed class ShardLoop : ILoopWork
         {
             _effects.Flush(hosted, clock);
             _unwritten.Note(hosted);
+        }
+
+        if (_effects.AwaitsQuickSync)
+        {
+            _inbox.DeferWrites();
         }
 
         _effects.Emit(syncOn: hasFewCalls ? _loop : null, moreCheckpointsFollow: _unwritten.HasDeferredCheckpoints);

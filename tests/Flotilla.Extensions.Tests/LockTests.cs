@@ -186,6 +186,26 @@ public sealed class LockTests(SharedCluster shared)
         Assert.Empty(await shared.Database.ScanAsync(_own).ToListAsync());
     }
 
+    /// <summary>The web console reads these records (console/src/locks.ts), and earlier releases read the ticket.</summary>
+    [Fact]
+    public async Task A_waiter_names_its_process_beside_a_ticket_that_has_only_its_place()
+    {
+        using FlotillaLocks first = Locks(), second = Locks();
+        var handle = await first.AcquireAsync("a");
+        var waiting = second.AcquireAsync("a");
+        await TicketsAsync(1);
+        var records = await shared.Database.ScanAsync($"{_own}{{a}}a/wait-").ToListAsync();
+        var (ticket, name) = (records[0], records[1]);
+        Assert.True(RecordVersion.TryParse(ticket.Value.ToString(), out _));
+        Assert.Equal(ticket.Key.ToString().Replace("/wait-l-", "/wait-n-", StringComparison.Ordinal), name.Key.ToString());
+        Assert.Equal($"{Environment.MachineName} process {Environment.ProcessId}", name.Value.ToString());
+        Assert.Equal(ticket.ExpiresAt, name.ExpiresAt);
+
+        await handle.DisposeAsync();
+        await (await waiting).DisposeAsync();
+        Assert.Empty(await shared.Database.ScanAsync(_own).ToListAsync());
+    }
+
     [Fact]
     public async Task A_ticket_holds_others_back_until_it_ends_and_a_living_waiter_renews_its_own()
     {
@@ -195,7 +215,7 @@ public sealed class LockTests(SharedCluster shared)
         Assert.Null(await first.TryAcquireAsync("a"));
         var leaving = second.AcquireAsync("a");
         await TicketsAsync(2);
-        var ticket = await shared.Database.ScanAsync(_own).SingleAsync(static record => record.ExpiresAt is not null);
+        var ticket = await shared.Database.ScanAsync(_own).SingleAsync(static record => IsTicket(record) && record.ExpiresAt is not null);
         await shared.Database.PutAsync(ticket.Key, "");
         await Eventually.IsTrueAsync(
             async () =>
@@ -348,10 +368,13 @@ public sealed class LockTests(SharedCluster shared)
         Assert.Equal("term 2", await shared.Database.GetStringAsync(_own + "log"));
     }
 
+    private static bool IsTicket(FlotillaRecord record) => !record.Key.ToString().Contains("/wait-n-", StringComparison.Ordinal);
+
     private FlotillaLocks Locks(IFlotillaDatabase? database = null) =>
         new(database ?? shared.Database, new FlotillaLockOptions { Prefix = _own, Lease = Lease }, logger: null, _clock, 2 * Lease);
 
-    private Task TicketsAsync(int count) => shared.UntilAsync($"{_own}{{a}}a/wait-", tickets => tickets.Count == count, "the tickets");
+    private Task TicketsAsync(int count) =>
+        shared.UntilAsync($"{_own}{{a}}a/wait-", records => records.Count(IsTicket) == count, "the tickets");
 
     private async Task<T> AfterTheWaitAsync<T>(Task<T> waiting)
     {

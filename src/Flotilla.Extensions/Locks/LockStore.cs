@@ -21,6 +21,9 @@ internal sealed record LockStore(IFlotillaDatabase Database, string Prefix, Time
 {
     private const int MaxKeyBytes = 4096;
 
+    /// <summary>How the records of leases and waiters name this process.</summary>
+    public static string ProcessName { get; } = $"{Environment.MachineName} process {Environment.ProcessId}";
+
     /// <summary>The leases that were taken here, and are still held.</summary>
     public HeldLeases Held { get; } = new(Lease);
 
@@ -104,7 +107,7 @@ internal sealed record LockStore(IFlotillaDatabase Database, string Prefix, Time
             return null;
         }
 
-        FlotillaBytes holder = $"{Environment.MachineName} process {Environment.ProcessId} {Guid.NewGuid():N}";
+        FlotillaBytes holder = $"{ProcessName} {Guid.NewGuid():N}";
         batch.Put(seat.Lease, holder, Lease);
         var sentAt = Time.GetTimestamp();
         CommitResult result;

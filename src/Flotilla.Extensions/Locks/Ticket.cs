@@ -40,19 +40,23 @@ internal sealed record Claim(string Kind, string Tickets, string Rivals)
 /// <item>A ticket that gets another place also gets another key, because only the deletion of a record wakes the other waiters.</item>
 /// <item>Tickets decide only the order, never who holds the lock. So they can expire quickly: a waiter that was paused writes its ticket
 /// again, with the same place.</item>
+/// <item>A second record, <c>wait-n-ID</c>, names the process of the ticket with that ID, for the web console. It is written and deleted
+/// together with the ticket. The name can't be in the ticket, because earlier releases ignore a ticket that has more than a place.</item>
 /// </list>
 /// </remarks>
 internal sealed class Ticket(LockStore store, string folder, Claim claim)
 {
     private static readonly TimeSpan MaxLeaveTime = TimeSpan.FromSeconds(1);
 
-    private string? _key;
+    private string? _id;
     private RecordVersion _place;
     private long _writtenAt;
     private Task _writing = Task.CompletedTask;
 
     /// <summary>The time until the ticket must be renewed.</summary>
     public TimeSpan UntilRenewal => TimeSpan.FromTicks(Math.Max(0, ((store.TicketLife / 3) - store.Time.GetElapsedTime(_writtenAt)).Ticks));
+
+    private string? Key => _id is null ? null : KeyOf(_id);
 
     /// <summary>
     /// Returns a place after all earlier ones: the version of a commit that writes a record and deletes it again. Thread-safe.
@@ -69,7 +73,7 @@ internal sealed class Ticket(LockStore store, string folder, Claim claim)
 
         bool IsAhead(FlotillaRecord ticket)
         {
-            var isOwn = ticket.Key.ToString() == _key;
+            var isOwn = ticket.Key.ToString() == Key;
             if (isOwn || !RecordVersion.TryParse(ticket.Value.ToString(), out var rivalPlace))
             {
                 return false;
@@ -88,15 +92,15 @@ internal sealed class Ticket(LockStore store, string folder, Claim claim)
         await _writing.WaitAsync(cancel).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         cancel.ThrowIfCancellationRequested();
         var batch = new AtomicBatch();
-        if (_key is null || place != _place)
+        if (_id is null || place != _place)
         {
-            if (_key is not null)
+            if (_id is not null)
             {
-                batch.Delete(_key);
+                batch = DeletionOf(_id);
             }
 
-            // No longer than the name of a fence, so the key stays within the length limit.
-            _key = $"{folder}{claim.Tickets}-{RandomNumberGenerator.GetHexString(6, lowercase: true)}";
+            // No longer than the name of a fence, so the keys stay within the length limit.
+            _id = RandomNumberGenerator.GetHexString(6, lowercase: true);
         }
         else if (UntilRenewal > TimeSpan.Zero)
         {
@@ -105,22 +109,30 @@ internal sealed class Ticket(LockStore store, string folder, Claim claim)
 
         _place = place;
         _writtenAt = store.Time.GetTimestamp();
-        _writing = store.Database.CommitAsync(batch.Put(_key, place.ToString(), store.TicketLife), CancellationToken.None).AsTask();
+        batch.Put(KeyOf(_id), place.ToString(), store.TicketLife).Put(NameKeyOf(_id), LockStore.ProcessName, store.TicketLife);
+        _writing = store.Database.CommitAsync(batch, CancellationToken.None).AsTask();
         await _writing.WaitAsync(cancel);
     }
 
     /// <summary>Deletes the ticket. Never throws, and waits only briefly: the ticket also ends by itself.</summary>
     public async Task WithdrawAsync()
     {
-        if (_key is { } key)
+        if (_id is { } id)
         {
-            await DeleteAsync(key).WaitAsync(MaxLeaveTime, store.Time).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await DeleteAsync(id).WaitAsync(MaxLeaveTime, store.Time).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
     }
 
-    private async Task DeleteAsync(string key)
+    private string KeyOf(string id) => $"{folder}{claim.Tickets}-{id}";
+
+    // No claim has this prefix among its rivals, so the record neither delays nor wakes a waiter.
+    private string NameKeyOf(string id) => $"{folder}wait-n-{id}";
+
+    private AtomicBatch DeletionOf(string id) => new AtomicBatch().Delete(KeyOf(id)).Delete(NameKeyOf(id));
+
+    private async Task DeleteAsync(string id)
     {
         await _writing.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        await ((Task)store.Database.DeleteAsync(key).AsTask()).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await ((Task)store.Database.CommitAsync(DeletionOf(id)).AsTask()).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 }

@@ -23,6 +23,30 @@ internal static class ListCursor
         return Base64Url.EncodeToString(bytes);
     }
 
+    /// <summary>Reads <c>prefix</c> and <c>cursor</c> of a listing's query. Returns null, or the error for the client.</summary>
+    public static string? TryParseRange(in QueryParameters query, out ReadOnlyMemory<byte> prefix, out ReadOnlyMemory<byte> from)
+    {
+        prefix = from = default;
+        if (!PercentEncoding.TryDecode(query.Prefix, plusIsSpace: true, out var queryPrefix))
+        {
+            return "\"prefix\" is not percent-encoded as it should be: a % must be followed by two hex digits.";
+        }
+
+        if (query.Cursor.IsEmpty)
+        {
+            prefix = queryPrefix;
+            return null;
+        }
+
+        if (!TryDecode(query.Cursor, out prefix, out from))
+        {
+            return "\"cursor\" must come from an earlier page of a listing.";
+        }
+
+        var isOfOtherPrefix = query.Has(Parameters.Prefix) && !prefix.Span.SequenceEqual(queryPrefix);
+        return isOfOtherPrefix ? "\"cursor\" belongs to a listing of another prefix." : null;
+    }
+
     /// <summary>Reads a cursor. False if <see cref="Encode"/> can't have written it.</summary>
     public static bool TryDecode(ReadOnlySpan<char> text, out ReadOnlyMemory<byte> prefix, out ReadOnlyMemory<byte> next)
     {

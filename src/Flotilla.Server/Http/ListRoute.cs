@@ -46,23 +46,9 @@ internal sealed class ListRoute(IGateway gateway, RequestLimits limits)
             _ = int.TryParse(query.Limit, NumberStyles.None, CultureInfo.InvariantCulture, out limit);
         }
 
-        if (!PercentEncoding.TryDecode(query.Prefix, plusIsSpace: true, out var queryPrefix))
+        if (ListCursor.TryParseRange(query, out var prefix, out var from) is { } problem)
         {
-            return "\"prefix\" is not percent-encoded as it should be: a % must be followed by two hex digits.";
-        }
-
-        ReadOnlyMemory<byte> prefix = queryPrefix, from = default;
-        if (query.Has(Parameters.Cursor) && !query.Cursor.IsEmpty)
-        {
-            if (!ListCursor.TryDecode(query.Cursor, out prefix, out from))
-            {
-                return "\"cursor\" must come from an earlier page of a listing.";
-            }
-
-            if (query.Has(Parameters.Prefix) && !prefix.Span.SequenceEqual(queryPrefix))
-            {
-                return "\"cursor\" belongs to a listing of another prefix.";
-            }
+            return problem;
         }
 
         request = new ScanRequest(from, prefix, limit, limits.MaxPageBytes);

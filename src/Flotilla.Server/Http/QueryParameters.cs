@@ -75,6 +75,12 @@ internal enum Parameters
 
     /// <summary><c>id</c>: the ID of a job.</summary>
     Id = 4194304,
+
+    /// <summary><c>type</c>: the Redis type of the listed records.</summary>
+    Type = 8388608,
+
+    /// <summary><c>flat</c>: list keys without grouping them by prefix.</summary>
+    Flat = 16777216,
 }
 
 /// <summary>The parameters of one request, split but not decoded.</summary>
@@ -151,6 +157,9 @@ internal ref struct QueryParameters
     /// <summary>Raw <c>id</c>.</summary>
     public ReadOnlySpan<char> Id { get; private set; }
 
+    /// <summary>Raw <c>type</c>.</summary>
+    public ReadOnlySpan<char> Type { get; private set; }
+
     /// <summary>True if the parameter was given, even with an empty value.</summary>
     public readonly bool Has(Parameters parameter) => (_present & parameter) != Parameters.None;
 
@@ -225,6 +234,8 @@ internal ref struct QueryParameters
         "name" => Parameters.Name,
         "state" => Parameters.State,
         "id" => Parameters.Id,
+        "type" => Parameters.Type,
+        "flat" => Parameters.Flat,
         _ => Parameters.None,
     };
 
@@ -234,7 +245,7 @@ internal ref struct QueryParameters
         ReadOnlySpan<string> all =
         [
             "key", "val", "keyBase64", "prefix", "limit", "cursor", "consistency", "forward", "ttlSeconds", "verbose", "shard", "from",
-            "keys", "prepare", "node", "values", "heartbeatSeconds", "keepExpiry", "view", "salt", "name", "state", "id",
+            "keys", "prepare", "node", "values", "heartbeatSeconds", "keepExpiry", "view", "salt", "name", "state", "id", "type", "flat",
         ];
         foreach (var name in all)
         {
@@ -320,6 +331,9 @@ internal ref struct QueryParameters
                 break;
             case Parameters.Id:
                 Id = value;
+                break;
+            case Parameters.Type:
+                Type = value;
                 break;
             default:
                 break;

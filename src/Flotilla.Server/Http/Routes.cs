@@ -60,6 +60,7 @@ internal static class Routes
         // The console
         new(RoutePaths.Page, Read, Open, static s => new ConsoleRoutes(s).Answer),
         new("/console/{part}", Read, User, static s => new ConsoleRoutes(s).Answer),
+        new("/console/keys", Get, Records, static s => new KeyTreeRoute(s.Served, s.Options).Answer),
         new("/console/report", Read, User, static s => new ReportRoutes(s).Report),
         new("/console/scale", Post, Operate, static s => new ReportRoutes(s).Scale),
 

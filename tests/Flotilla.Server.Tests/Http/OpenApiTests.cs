@@ -15,6 +15,7 @@ public sealed class OpenApiTests
     [
         "/backup", "/watch", "/console/{part}", "/console/report", "/console/scale", "/users", "/users/{name}", "/users/{name}/token",
         "/raft/ok-to-stop", "/queues", "/queues/jobs", "/queues/retry", "/queues/purge", "/queues/time", "/queues/prefixes",
+        "/console/keys",
     ];
 
     private static readonly string[] Reads = ["/kv/{key}", "/kv", "/get", "/Get/{key}", "/elements"];
@@ -150,12 +151,13 @@ public sealed class OpenApiTests
     /// <summary>A read is never in doubt, a write needs no record, and an increment has no condition.</summary>
     private static bool IsPossible(string path, string method, ResultCode result)
     {
-        var isRead = method is "GET" or "HEAD" && Reads.Contains(path, StringComparer.Ordinal);
+        var isRead = path is "/console/keys" || (method is "GET" or "HEAD" && Reads.Contains(path, StringComparer.Ordinal));
         var isOfQueue = path.StartsWith("/queues", StringComparison.Ordinal);
         return result switch
         {
             ResultCode.Indeterminate or ResultCode.SessionExpired when isOfQueue => method is "POST",
             ResultCode.VersionMismatch when isOfQueue => false,
+            ResultCode.VersionMismatch or ResultCode.NotFound when path is "/console/keys" => false,
             ResultCode.Indeterminate or ResultCode.SessionExpired => !isRead,
             ResultCode.NotFound => isRead || path == "/delete" || method is "DELETE" or "PATCH",
             ResultCode.VersionMismatch when path is "/elements" => false,

@@ -184,6 +184,8 @@ export interface Numbers {
     total: Sample;
     /** By node id; a node that has not answered lately is missing. */
     nodes: Record<string, Sample>;
+    /** How many nodes the totals of memory and disk include. A node that reports late counts with its last sizes. */
+    nodesInTotal: number;
 }
 
 export interface Sample {

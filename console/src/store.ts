@@ -127,6 +127,7 @@ function remember(past: Past): void {
             time: past.from + i * past.step,
             total: at(past.total, i),
             nodes: Object.fromEntries(nodes.map(([id, series]) => [id, at(series, i)])),
+            nodesInTotal: nodes.length,
         });
     }
 

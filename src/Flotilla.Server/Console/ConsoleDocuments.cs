@@ -48,7 +48,7 @@ internal sealed record ReplicaPart(
     int Shard, string Node, string Role, ulong Term, ulong Commit, ulong Applied, ulong LastLog, ulong Snapshot, long Keys,
     long Bytes, long Reads, long Writes, IReadOnlyList<DatabaseDocument> Databases, TransactionsDocument? Transactions = null);
 
-internal sealed record NumbersSection(long Time, SamplePart Total, IReadOnlyDictionary<string, SamplePart> Nodes);
+internal sealed record NumbersSection(long Time, SamplePart Total, IReadOnlyDictionary<string, SamplePart> Nodes, int NodesInTotal);
 
 internal sealed record SamplePart(
     double Reads, double Writes, double Errors, double Excess,

@@ -108,12 +108,16 @@ internal static class ConsoleSections
     public static NumbersSection Numbers(ClusterStatus status, IReadOnlyList<ProcessReport> reports, long timeMs)
     {
         var fresh = reports.Where(static process => process.AgeMs < FreshMs).ToArray();
+        var late = reports.Where(process => process.AgeMs >= FreshMs && LateReports.IsRunning(process, status)).ToArray();
+        var samples = fresh.Select(static process => process.Report.Latest)
+            .Concat(late.Select(static process => LateReports.SizesOf(process.Report.Latest)));
         return new NumbersSection(
             timeMs,
-            Total([.. fresh.Select(static process => process.Report.Latest)], new Holdings(status, fresh).Now),
+            Total([.. samples], new Holdings(status, fresh).Now),
             fresh.Where(static process => !process.IsRouter)
                 .ToDictionary(
-                    static process => process.Name.ToString(), static process => Of(process.Report.Latest), StringComparer.Ordinal));
+                    static process => process.Name.ToString(), static process => Of(process.Report.Latest), StringComparer.Ordinal),
+            NodesInTotal: fresh.Concat(late).Count(static process => !process.IsRouter));
     }
 
     /// <summary>The last hour, as series with one value for each step of time: for each node, and for the whole cluster.</summary>
@@ -129,6 +133,7 @@ internal static class ConsoleSections
         var begin = Math.Max(oldestSampleTime / step * step, end - NodeReport.MemorySeconds);
         var count = (int)((end - begin) / step);
         var samplesByProcess = reports.ToDictionary(static process => process, process => ByTime(process.Report.Past, begin, count));
+        var standIns = samplesByProcess.Select(pair => LateReports.FillGaps(pair.Value, LateReports.IsRunning(pair.Key, status))).ToArray();
         var holdings = new Holdings(status, reports);
 
         // The nodes' samples count every replica of a record, so their sum is divided by the number of copies on those nodes. That number
@@ -159,7 +164,7 @@ internal static class ConsoleSections
                 distinctRecords = (keys, bytes);
             }
 
-            total[i] = Total(samples, distinctRecords);
+            total[i] = Total([.. samples, .. standIns.Select(gaps => gaps[i]).OfType<NodeSample>()], distinctRecords);
         }
 
         var seriesByNode = new Dictionary<string, IReadOnlyDictionary<string, double?[]>>(StringComparer.Ordinal);

@@ -71,6 +71,28 @@ public sealed class ConsoleSectionsTests
         Assert.Null(ConsoleSections.Numbers(Shards(1, 2), [], 7).Total.Bytes);
     }
 
+    [Theory, InlineData("n1 n2", 2), InlineData("n1 -n2", 1)]
+    public void A_node_that_reports_late_stays_in_the_totals_of_memory_and_disk_while_it_is_alive(string nodes, int counted)
+    {
+        var report = Node("n1", 0, 0).Report with { Latest = Sized(1) with { Seconds = 1, ServedWrites = 5 } };
+        ProcessReport[] reports = [Node("n1", 0, 0) with { Report = report }, Node("n2", 0, 0) with { Report = report, AgeMs = 20_000 }];
+        var numbers = ConsoleSections.Numbers(Statuses.Of(nodes, "raft n1:n1n2"), reports, 7);
+        Assert.Equal(counted, numbers.NodesInTotal);
+        Assert.Equal((counted * 100L, counted * 70L), (numbers.Total.MemoryResident, numbers.Total.DiskUsed));
+        Assert.Equal(5, numbers.Total.Writes);
+    }
+
+    [Theory, InlineData("n1 n2", 200), InlineData("n1 -n2", 100)]
+    public void The_samples_that_a_stalled_node_has_skipped_do_not_lower_the_past_totals(string nodes, double last)
+    {
+        var (n1, n2) = (Node("n1", 0, 0), Node("n2", 0, 0));
+        n1 = n1 with { Report = n1.Report with { Past = [Sized(1000), Sized(1010), Sized(1020), Sized(1030), Sized(1040), Sized(1050)] } };
+        n2 = n2 with { Report = n2.Report with { Past = [Sized(1010), Sized(1040)] } };
+        var past = ConsoleSections.Past(Statuses.Of(nodes, "raft n1:n1n2"), [n1, n2], 1_060_500);
+        Assert.Equal([100, 200, 200, 200, 200, last], past.Total["memoryResident"]);
+        Assert.Equal([null, 100.0, null, null, 100, null], past.Nodes["n2"]["memoryResident"]);
+    }
+
     [Fact]
     public void What_several_nodes_noticed_is_told_once()
     {
@@ -131,6 +153,8 @@ public sealed class ConsoleSectionsTests
     }
 
     private static NodeSample Past(long time, long writes) => new(time, 10) { ServedWrites = writes };
+
+    private static NodeSample Sized(long time) => new(time, 10) { MemoryResident = 100, DiskUsed = 70 };
 
     private static ClusterStatus Shards(params int[] numbers)
     {

@@ -10,6 +10,7 @@ import { useKnown, useObstacle } from "./store";
 import { CapView } from "./views/cap";
 import { ChaosView } from "./views/chaos";
 import { DataView } from "./views/data";
+import { LocksView } from "./views/locks";
 import { MetricsView } from "./views/metrics";
 import { OverviewView } from "./views/overview";
 import { QueuesView } from "./views/queues";
@@ -32,6 +33,7 @@ const views: Record<string, [string, View]> = {
     timeline: ["Failover timeline", TimelineView],
     data: ["Data browser", DataView],
     queues: ["Queues", QueuesView],
+    locks: ["Locks", LocksView],
     users: ["Users", UsersView],
     chaos: ["Chaos lab", ChaosView],
 };
@@ -46,7 +48,7 @@ export function App() {
     const hello = useKnown("hello");
     const question = useKnown("question");
     const refusal = useKnown("refusal");
-    const obstacle = useObstacle(name === "data" ? "/kv" : name === "queues" ? "/queues" : "");
+    const obstacle = useObstacle(name === "data" || name === "locks" ? "/kv" : name === "queues" ? "/queues" : "");
     const main = useRef<HTMLElement>(null);
     useEffect(() => {
         const moved = () => setPlace(place());

@@ -1,5 +1,6 @@
 // Calls of the HTTP interface, and how to make the same from a terminal.
 import { address, ask, mayChange, url } from "./connection";
+import { visible } from "./keys";
 import { current } from "./store";
 
 export interface Call {
@@ -74,21 +75,16 @@ export function explain(problem: Problem, status: number): string {
     return [...words, ...shards.slice(0, 5), elsewhere].filter(Boolean).join(" ");
 }
 
-/** What a terminal would carry out, even within quotes, or what would make a line look like another. */
-const hidden = /[\p{C}\p{Zl}\p{Zp}]/gu;
-
-const bytes = (text: string): string =>
-    Array.from(new TextEncoder().encode(text), byte => `\\x${byte.toString(16).padStart(2, "0")}`).join("");
-
 /** One word of a shell's command line, quoted if it has to be. */
 export function quote(word: string): string {
     if (/^[\w@%+:,./-][\w@%+=:,./-]*$/.test(word)) {
         return word;
     }
 
-    return word.search(hidden) < 0
+    // A terminal would carry out control characters, even within quotes.
+    return visible(word) === word
         ? `'${word.replaceAll("'", `'\\''`)}'`
-        : `$'${word.replace(/['\\]/g, "\\$&").replace(hidden, bytes)}'`;
+        : `$'${visible(word.replace(/['\\]/g, "\\$&"))}'`;
 }
 
 /** The same with the `flotilla` command. What people have chosen comes after `--`, so that it never becomes a flag. */

@@ -94,7 +94,12 @@ function options(latest: { current: Props }, width: number): uPlot.Options {
         legend: { live: true, markers: { width: 3, dash: (_, i) => samples[(i + 3) % 4]! } },
         scales: { y: { range: (_, __, most) => [0, most > 0 ? most * 1.1 : 1] } },
         axes: [
-            { ...axis, size: 24, values: (_, times) => times.map(t => new Date(t * 1000).toLocaleTimeString("en-GB")) },
+            {
+                ...axis,
+                size: 24,
+                space: 80,
+                values: (_, times) => times.map(t => new Date(t * 1000).toLocaleTimeString("en-GB")),
+            },
             {
                 ...axis,
                 size: 62,

@@ -3,6 +3,8 @@
 // GET /console/events is a stream of server-sent events; each event's name is a key of `Sections`, its data the JSON of that
 // type. A section is sent at the start of the stream and again, at most once a second, when it has changed.
 
+import type { Item, Named } from "./values";
+
 /** The sections of the event stream. */
 export interface Sections {
     hello: Hello;
@@ -278,6 +280,20 @@ export interface KeyLocation {
     shard: number | null;
     leader: string | null;
     replicas: string[];
+}
+
+/** GET /console/keys?prefix=…&type=…&flat&cursor=… : a page of one level of the data browser's tree. */
+export interface KeyTreePage {
+    /** The records whose keys have no separator after the prefix. */
+    items: Item[];
+    /** The other keys, by their beginning up to that separator. `keys` is a lower bound unless it is exact. */
+    groups: (Named & { keys: number; isExact: boolean })[];
+    /** How many keys the node has examined for this page. */
+    searched: number;
+    /** The user may read only some of the keys under the prefix. */
+    isRestricted: boolean;
+    /** Missing on the last page. A page can be empty without being the last. */
+    cursor?: string;
 }
 
 /** GET /console/preview?add=1 | remove=3 : what a change of shards would move. */

@@ -2,7 +2,8 @@
 import { useEffect, useState } from "preact/hooks";
 import { send } from "./calls";
 import { bytes, count, plural } from "./format";
-import { type Item, preview, queryOf } from "./values";
+import { encoded, rawOf } from "./keys";
+import { type Item, preview } from "./values";
 
 interface Element {
     name?: string;
@@ -47,7 +48,7 @@ export function Elements({ item }: { item: Item }) {
     const [shown, setShown] = useState<Page | null>(null);
     const [problem, setProblem] = useState<string | null>(null);
     const read = async (before: Page | null) => {
-        const path = `/elements?key=${queryOf(item)}&cursor=${before?.cursor ?? ""}`;
+        const path = `/elements?key=${encoded(rawOf(item))}&cursor=${before?.cursor ?? ""}`;
         const answer = await send<Page>({ method: "GET", path });
         setProblem(answer.problem);
         if (answer.ok) {

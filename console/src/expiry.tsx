@@ -1,17 +1,19 @@
 // When a record expires, by the clock of the cluster.
 import { type Answer, send } from "./calls";
 import { plural } from "./format";
+import { encoded, rawOf } from "./keys";
 import { nodeTime, useKnown } from "./store";
-import { type Item, nameOf, queryOf } from "./values";
+import type { Item, Named } from "./values";
 
 /** Reads a record with its expiry, which only listings tell. The body is null if there is no such record. */
-export async function readRecord(key: Omit<Item, "version">, isBare: boolean): Promise<Answer<Item | null>> {
-    const list = (query: string) => send<{ items?: Item[] }>({ method: "GET", path: `/kv?${query}=${queryOf(key)}` });
+export async function readRecord(key: Named, isBare: boolean): Promise<Answer<Item | null>> {
+    const list = (query: string) =>
+        send<{ items?: Item[] }>({ method: "GET", path: `/kv?${query}=${encoded(rawOf(key))}` });
 
     // The modes without a log can't read by `keys`. A prefix needs all shards, so it is the second choice.
     const byKey = isBare ? null : await list("keys");
     const answer = byKey && byKey.status !== 409 ? byKey : await list("limit=1&prefix");
-    return { ...answer, body: answer.body.items?.find(item => nameOf(item) === nameOf(key)) ?? null };
+    return { ...answer, body: answer.body.items?.find(item => rawOf(item) === rawOf(key)) ?? null };
 }
 
 /** The time to live that keeps an expiry: 0 for none, and null if it has passed. */

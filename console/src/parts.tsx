@@ -60,6 +60,38 @@ export function Choice<T extends string>(props: {
     );
 }
 
+/** A field for a key prefix, and a button for each prefix that a search has found. */
+export function PrefixField(props: {
+    label: string;
+    placeholder: string;
+    foundLabel: string;
+    value: string;
+    found: string[];
+    onChange: (prefix: string) => void;
+}) {
+    return (
+        <>
+            <input
+                type="search"
+                value={props.value}
+                aria-label={props.label}
+                placeholder={props.placeholder}
+                spellcheck={false}
+                autocapitalize="off"
+                onInput={event => props.onChange(event.currentTarget.value)}
+            />
+            {props.found.length > 0 && (
+                <Choice
+                    label={props.foundLabel}
+                    value={props.value}
+                    options={props.found.map(prefix => [prefix, prefix || "No prefix"] as const)}
+                    onChange={props.onChange}
+                />
+            )}
+        </>
+    );
+}
+
 /** A command line, and a button that copies it. */
 export function Command(props: { text: string }) {
     const [isCopied, setCopied] = useState(false);

@@ -1,12 +1,13 @@
 // One record: its value in three forms, saved only over the version that was read.
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
 import { propose } from "./actions";
 import { type Call, curl, flotilla, send } from "./calls";
 import { Elements, isCollection } from "./elements";
 import { Expiry, readRecord, secondsUntil } from "./expiry";
+import { labelOf, rawOf, shortened } from "./keys";
 import { Choice, Command } from "./parts";
 import { nodeTime, useKnown, useObstacle } from "./store";
-import { bodyOf, type Form, type Item, isText, nameOf, parse, pathOf, show, valueOf } from "./values";
+import { bodyOf, type Form, type Item, isText, type Named, parse, pathOf, show, valueOf } from "./values";
 
 interface Conflict {
     /** What is there now; null if it was deleted. */
@@ -16,9 +17,11 @@ interface Conflict {
 export function RecordEditor(props: {
     /** Null for a new record. */
     item: Item | null;
-    /** The same record as the list has it, which may be newer. */
+    /** The prefix of the Redis database in which a new record is created. */
+    database: string;
+    /** The newest version of the record that the page has heard of. */
     latest?: Item;
-    onChange: (name: string, item: Item | null) => void;
+    onChange: (record: Named, item: Item | null) => void;
     onClose: () => void;
 }) {
     const [base, setBase] = useState(props.item);
@@ -33,14 +36,17 @@ export function RecordEditor(props: {
     const [conflict, setConflict] = useState<Conflict | null>(null);
     const [wasRefused, setRefused] = useState(false);
     const obstacle = useObstacle("/kv");
+    const top = useRef<HTMLDivElement>(null);
+    // On a phone the editor opens above the keys, which can be outside the window.
+    useEffect(() => void top.current?.scrollIntoView({ block: "nearest" }), []);
     const modes = useKnown("cluster")?.shards.map(shard => shard.mode) ?? [];
     const isRegister = (mode: string) => mode === "quorum" || mode === "async";
     // These modes compare no versions. Where shards differ, an answer tells how this one is.
     const isBare = modes.length > 0 && (modes.every(isRegister) || (wasRefused && modes.some(isRegister)));
 
     const text = edited ?? show(data, form);
-    const name = base ? nameOf(base) : newKey;
-    const target = base ?? { key: newKey };
+    const target: Named = base ?? { key: props.database + newKey };
+    const name = labelOf(rawOf(target));
     const bytes = text === null ? "" : parse(text, form);
     // The list may be old, and a watch does not tell the expiry.
     useEffect(() => {
@@ -120,7 +126,7 @@ export function RecordEditor(props: {
         if (answer.ok) {
             const value = JSON.parse(bodyOf(bytes, 0)) as Partial<Item>;
             const saved: Item = {
-                ...(base?.keyBase64 ? { keyBase64: base.keyBase64 } : { key: name }),
+                ...(base?.keyBase64 ? { keyBase64: base.keyBase64 } : { key: target.key }),
                 ...value,
                 version: answer.body.version,
                 expiresAtMs,
@@ -131,7 +137,7 @@ export function RecordEditor(props: {
             setEdited(null);
             setConflict(null);
             setNote(`Saved as version ${saved.version}.`);
-            props.onChange(name, saved);
+            props.onChange(target, saved);
         } else if (answer.status === 412) {
             await showConflict();
         } else {
@@ -141,7 +147,7 @@ export function RecordEditor(props: {
     };
     const remove = () =>
         propose({
-            name: `Delete ${name}`,
+            name: `Delete ${shortened(name)}`,
             effect: isBare
                 ? "The record is deleted permanently, even if someone has changed it since you opened it."
                 : "The record is deleted permanently, unless someone has changed it since you opened it.",
@@ -150,19 +156,21 @@ export function RecordEditor(props: {
                 path: pathOf(target),
                 headers: isBare ? {} : { "If-Match": `"${base!.version}"` },
             },
-            command: hasWord(target) ? flotilla(`del${isBare ? "" : ` --if-version ${base!.version}`}`, name) : null,
+            command: hasWord(target)
+                ? flotilla(`del${isBare ? "" : ` --if-version ${base!.version}`}`, target.key)
+                : null,
             isDangerous: true,
-            onDone: () => props.onChange(name, null),
+            onDone: () => props.onChange(target, null),
         });
     const take = (theirs: Item | null) => {
         setBase(theirs);
         setEdited(null);
         setConflict(null);
-        props.onChange(name, theirs);
+        props.onChange(target, theirs);
     };
     const head = (
-        <div class="panel-head">
-            <h2>{base ? name : "New record"}</h2>
+        <div class="panel-head" ref={top}>
+            <h2 {...(shortened(name) !== name && { class: "long", tabIndex: 0 })}>{base ? name : "New record"}</h2>
             <button type="button" class="close" onClick={props.onClose}>
                 Close
             </button>
@@ -195,7 +203,7 @@ export function RecordEditor(props: {
             {base && <TypeNotice item={base} />}
             {!base && (
                 <label>
-                    Key
+                    {props.database ? `Key, without the prefix ${props.database}` : "Key"}
                     <input
                         type="text"
                         value={newKey}
@@ -291,7 +299,9 @@ export function RecordEditor(props: {
                 <details>
                     <summary>Equivalent commands</summary>
                     {isText(bytes) && hasWord(target) && (
-                        <Command text={flotilla(`put${flags(base, shownLife, isBare)}`, name, show(bytes, "text")!)} />
+                        <Command
+                            text={flotilla(`put${flags(base, shownLife, isBare)}`, target.key, show(bytes, "text")!)}
+                        />
                     )}
                     <Command text={curl(save(base?.version ?? null, shownLife))} />
                 </details>
@@ -301,7 +311,7 @@ export function RecordEditor(props: {
 }
 
 /** Whether a command line can name the record: no word of one holds a zero, or bytes that are no text. */
-const hasWord = (record: { key?: string }): boolean => record.key !== undefined && !record.key.includes("\0");
+const hasWord = (record: Named): record is { key: string } => record.key !== undefined && !record.key.includes("\0");
 
 function flags(base: Item | null, life: number | "keep", isBare: boolean): string {
     const condition = isBare ? "" : base ? ` --if-version ${base.version}` : " --if-absent";

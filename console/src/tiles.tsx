@@ -1,12 +1,15 @@
 // The numbers of the whole cluster, on the overview.
 import type { ComponentChildren } from "preact";
-import type { Cluster, Level, Sample } from "./contract";
+import type { Cluster, Level, Numbers, Sample } from "./contract";
 import { bytes, compact, count, day, hour, latency, percent, span } from "./format";
 import { Meter, Spark } from "./parts";
 import { history, nodeTime } from "./store";
 import { dataBesideCache } from "./views/memory";
 
-export function Tiles({ total, cluster }: { total: Sample; cluster: Cluster }) {
+export function Tiles({ numbers, cluster }: { numbers: Numbers; cluster: Cluster }) {
+    const { total, nodesInTotal } = numbers;
+    const isPartial = nodesInTotal < cluster.nodes.length;
+    const scope = isPartial ? `on ${nodesInTotal} of ${cluster.nodes.length} nodes` : "on all nodes";
     const recent = (value: (sample: Sample) => number) => history.slice(-120).map(moment => value(moment.total));
     return (
         <section class="tiles" aria-label="Cluster metrics">
@@ -14,7 +17,7 @@ export function Tiles({ total, cluster }: { total: Sample; cluster: Cluster }) {
                 name="Requests per second"
                 value={compact(total.reads + total.writes)}
                 values={recent(s => s.reads + s.writes)}>
-                {compact(total.reads)} reads, {compact(total.writes)} writes
+                reads:&nbsp;{compact(total.reads)}, writes:&nbsp;{compact(total.writes)}
             </Tile>
             <Tile name="Write latency" value={latency(total.writeP50)} values={recent(s => s.writeP99)}>
                 {slowest(total.writeP99, "writes")}
@@ -33,8 +36,9 @@ export function Tiles({ total, cluster }: { total: Sample; cluster: Cluster }) {
                 name="CPU load"
                 value={percent(total.load)}
                 values={recent(s => s.load)}
-                level={Math.max(total.load, total.machineLoad) >= 90 ? "warning" : undefined}>
-                of the busiest node; {percent(total.machineLoad)} on the busiest machine
+                level={levelOfLoad(total.load)}>
+                of the busiest node;{" "}
+                <span class={levelOfLoad(total.machineLoad)}>{percent(total.machineLoad)} on the busiest machine</span>
             </Tile>
             <Tile name="Keys" value={compact(total.keys)}>
                 {total.keys == null
@@ -42,17 +46,20 @@ export function Tiles({ total, cluster }: { total: Sample; cluster: Cluster }) {
                     : `${bytes(total.bytes)} of data, each record counted once`}
             </Tile>
             <Tile name="Memory" value={bytes(total.memoryResident || null)}>
+                {scope}
                 <Meter label="Working memory" used={dataBesideCache(total)} of={total.memoryBudget} /> working memory:{" "}
                 {bytes(dataBesideCache(total))} of {bytes(total.memoryBudget)}; cache: {bytes(total.memoryCache)}
             </Tile>
             <Tile name="Disk" value={bytes(total.diskUsed)}>
-                on all nodes; {bytes(total.diskFree)} free on the fullest disk
+                {scope}; {bytes(total.diskFree)} free on the fullest disk
             </Tile>
             <LastBackup backup={cluster.lastBackup} />
             <Certificates nodes={cluster.nodes} />
         </section>
     );
 }
+
+const levelOfLoad = (load: number): Level | undefined => (load >= 90 ? "warning" : undefined);
 
 const slowest = (p99: number, requests: string): string =>
     p99 ? `median; p99 is ${latency(p99)}` : `no ${requests} now`;

@@ -1,7 +1,12 @@
 // Values as text, JSON or hex, and back; records as the HTTP interface gives them.
-export interface Item {
+
+/** Something with a key, which is in base64 if it is not text. */
+export interface Named {
     key?: string;
     keyBase64?: string;
+}
+
+export interface Item extends Named {
     value?: string;
     valueBase64?: string;
     /** Missing for a string. A hash of a Redis client has its fields as JSON in the value, a collection its size. */
@@ -27,11 +32,8 @@ const toHex = (data: Uint8Array): string =>
 export const valueOf = (item: Partial<Item>): Uint8Array =>
     item.value !== undefined ? encoder.encode(item.value) : fromBase64(item.valueBase64 ?? "");
 
-/** What names the record in the page: its key, or base64 of one that is no text. */
-export const nameOf = (item: { key?: string; keyBase64?: string }): string => item.key ?? `base64:${item.keyBase64}`;
-
 /** The record's address. Browsers fold segments of dots and change some characters: only plain keys go into paths. */
-export function pathOf(item: { key?: string; keyBase64?: string }): string {
+export function pathOf(item: Named): string {
     if (item.key !== undefined && /^[\w:@~./-]+$/.test(item.key) && !/(^|\/)\.{1,2}(\/|$)/.test(item.key)) {
         return `/kv/${item.key}`;
     }
@@ -39,12 +41,8 @@ export function pathOf(item: { key?: string; keyBase64?: string }): string {
     return `/kv?keyBase64=${encodeURIComponent(item.keyBase64 ?? toBase64(encoder.encode(item.key)))}`;
 }
 
-/** The key as the value of a query's parameter. */
-export const queryOf = (item: { key?: string; keyBase64?: string }): string =>
-    Array.from(
-        item.key !== undefined ? encoder.encode(item.key) : fromBase64(item.keyBase64 ?? ""),
-        byte => `%${byte.toString(16).padStart(2, "0")}`,
-    ).join("");
+export const bytesOf = (item: Named): Uint8Array =>
+    item.key !== undefined ? encoder.encode(item.key) : fromBase64(item.keyBase64 ?? "");
 
 export const isText = (data: Uint8Array): boolean => {
     try {

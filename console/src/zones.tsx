@@ -19,7 +19,11 @@ export function Zones(props: { cluster: Cluster }) {
     return (
         <section aria-label="Zones">
             <h2>Zones</h2>
-            <p>The cluster can survive {placement.survives}.</p>
+            <p>
+                {placement.survivesNodes > 0
+                    ? `The cluster can survive ${placement.survives}.`
+                    : "At least one shard cannot survive another node failure."}
+            </p>
             <div class="lab">
                 {zones.map(([zone, members]) => (
                     <div key={zone} class="card">

@@ -38,6 +38,20 @@ export async function violations(page) {
     });
 }
 
+/** A laptop with the light theme, and a phone with the dark one. */
+export const screens = [
+    { colorScheme: "light", viewport: { width: 1366, height: 768 } },
+    { colorScheme: "dark", viewport: { width: 390, height: 844 } },
+];
+
+/** The parts of a page that have to be scrolled sideways. */
+export const overflows = page =>
+    page
+        .locator("html, .scroll, nav")
+        .evaluateAll(boxes =>
+            boxes.filter(box => box.scrollWidth > box.clientWidth).map(box => box.ariaLabel ?? box.tagName),
+        );
+
 export async function startCluster(...more) {
     const folder = mkdtempSync(`${tmpdir()}/flotilla-console-`);
     const flags = ["--data-dir", folder, "--http-base", httpBase, "--rpc-base", 32050, "--router-port", 32040];
@@ -91,6 +105,22 @@ function pidOf(parent, node) {
     }
 
     throw new Error(`There is no process of ${node}.`);
+}
+
+/** Writes records, given as an object of keys and values. */
+export async function put(records, fields = {}) {
+    const commands = Object.entries(records).map(([key, value]) => ({ op: "put", key, value, ...fields }));
+    for (let first = 0; first < commands.length; first += 1000) {
+        const { results } = await call("POST", "/batch", { commands: commands.slice(first, first + 1000) });
+        assert.deepEqual(new Set(results.map(result => result.status)), new Set([200]));
+    }
+}
+
+/** Runs a Redis command that builds a collection. */
+export async function redis(command) {
+    const answer = await fetch(`${address("n1")}/redis`, { method: "POST", body: `${command}\n` });
+    const reply = await answer.text();
+    assert.ok(answer.ok && !reply.includes("-ERR"), reply);
 }
 
 export async function call(method, path, body, node = "n1") {

@@ -1,14 +1,22 @@
 // The page in a real browser, against a real cluster. One test leaves to the next what it has changed, as users would.
 import assert from "node:assert/strict";
-import { createServer } from "node:http";
 import { after, before, test } from "node:test";
 import { gzipSync } from "node:zlib";
-import { address, call, newPage, show as showOn, startBrowser, startCluster, violations } from "./cluster.js";
+import {
+    address,
+    call,
+    newPage,
+    overflows,
+    screens,
+    show as showOn,
+    startBrowser,
+    startCluster,
+    violations,
+} from "./cluster.js";
 
-const views = ["overview", "ring", "shards", "metrics", "traffic", "cap", "timeline", "data", "queues", "chaos"];
+const views = "overview ring shards metrics traffic cap timeline data queues locks chaos".split(" ");
 const hostile = "<img src=x onerror=document.title='broken'>";
 let cluster, browser, page;
-const elsewhere = createServer((_, answer) => answer.setHeader("Content-Type", "text/html").end("<title>Else</title>"));
 const errors = [];
 const foreign = [];
 
@@ -16,12 +24,10 @@ before(async () => {
     cluster = await startCluster("--slow-request", "1ms");
     browser = await startBrowser();
     page = await open("n1");
-    await new Promise(resolve => elsewhere.listen(0, "127.0.0.1", resolve));
 });
 
 after(async () => {
     await browser?.close();
-    elsewhere.close();
     await cluster?.stop();
 });
 
@@ -344,19 +350,13 @@ test("The view of queues shows dead jobs with their errors as text, and retries 
 });
 
 test("No view breaks WCAG 2.2 AA or is cut off, light on a laptop and dark on a phone", async () => {
-    const laptop = { colorScheme: "light", viewport: { width: 1366, height: 768 } };
-    for (const options of [laptop, { colorScheme: "dark", viewport: { width: 390, height: 844 } }]) {
+    for (const options of screens) {
         const other = await open("n1", { ...options, bypassCSP: true });
         for (const view of [...views, "shards/1"]) {
             await show(view, other);
             await other.waitForTimeout(300);
             assert.deepEqual(await violations(other), [], `${view}, ${JSON.stringify(options)}`);
-            const width = await other.evaluate(() => document.documentElement.scrollWidth);
-            assert.ok(width <= other.viewportSize().width, `${view} is ${width} wide`);
-            const cut = await other
-                .locator(".scroll, nav")
-                .evaluateAll(boxes => boxes.filter(box => box.scrollWidth > box.clientWidth).map(box => box.ariaLabel));
-            assert.deepEqual(cut, [], `${view}, ${JSON.stringify(options)}`);
+            assert.deepEqual(await overflows(other), [], `${view}, ${JSON.stringify(options)}`);
         }
 
         await other.close();
@@ -366,55 +366,6 @@ test("No view breaks WCAG 2.2 AA or is cut off, light on a laptop and dark on a 
 test("Up to here nothing failed in the browser, and nothing left this machine", () => {
     assert.deepEqual(errors, []);
     assert.deepEqual(foreign, []);
-});
-
-// A page that is not of the cluster, in the browser of somebody who reaches the cluster.
-for (const host of ["127.0.0.1", "localhost", "pages.example"]) {
-    test(`A page of another port of ${host} can neither write nor read`, async () => {
-        const page = await newPage(browser);
-        await page.goto(`http://${host}:${elsewhere.address().port}`);
-        const seen = await page.evaluate(async node => {
-            const attempt = (path, options) =>
-                fetch(node + path, options).then(
-                    answer => `${answer.type} ${answer.status}`,
-                    () => "refused",
-                );
-            const picture = new Promise(done => {
-                const image = new Image();
-                image.onload = image.onerror = done;
-                image.src = `${node}/put?key=stolen&val=by-picture`;
-            });
-            const tries = [
-                await attempt("/kv/hello"),
-                await attempt("/status"),
-                await attempt("/console/events"),
-                await attempt("/put?key=stolen&val=by-get"),
-                await attempt("/kv/stolen", { method: "PUT", body: '{"value":"by-put"}' }),
-            ];
-            // These get no answer that a page may see, but browsers do send them.
-            await attempt("/kv/stolen", { method: "POST", mode: "no-cors", body: '{"increment":1}' });
-            await attempt("/removeshard?shardID=1", { mode: "no-cors" });
-            await picture;
-            return tries;
-        }, address("n1"));
-        assert.deepEqual(seen, Array(5).fill("refused"));
-        await assert.rejects(call("GET", "/kv/stolen"), /404/);
-        const { shards } = await call("GET", "/config");
-        assert.equal(shards.find(shard => shard.id === 1).state, "active");
-        await page.close();
-    });
-}
-
-test("A name that somebody lets point to a node leads to nothing", async () => {
-    const page = await newPage(browser);
-    for (const path of ["/", "/kv/hello", "/put?key=stolen&val=by-name"]) {
-        const answer = await page.goto(`http://rebound.example:${new URL(address("n1")).port}${path}`);
-        assert.equal(answer.status(), 403);
-        assert.match(await answer.text(), /--allowed-hosts rebound\.example/);
-    }
-
-    await assert.rejects(call("GET", "/kv/stolen"), /404/);
-    await page.close();
 });
 
 test("A killed node turns up in overview, shards and timeline, and its first command is read-only", async () => {

@@ -8,6 +8,7 @@ import { address, newPage, show as showOn, startBrowser, startCluster, violation
 const at = node => address(node).replace("http", "https");
 const revoked = "The token is not valid. It may have expired or been revoked.";
 let cluster, admin, browser, page;
+const users = { ann: ["write", "operate"], bob: ["read", "write user/"], eve: ["read user/"] };
 const tokens = {};
 const asked = [];
 const errors = [];
@@ -17,7 +18,7 @@ before(async () => {
     const token = readFileSync(`${cluster.folder}/certs/admin.token`, "utf8").trim();
     const extraHTTPHeaders = { Authorization: `Bearer ${token}` };
     admin = await request.newContext({ baseURL: at("n2"), ignoreHTTPSErrors: true, extraHTTPHeaders, timeout: 60_000 });
-    for (const [name, rights] of Object.entries({ ann: ["write", "operate"], bob: ["read", "write user/"] })) {
+    for (const [name, rights] of Object.entries(users)) {
         await call("PUT", `/users/${name}`, { rights });
         tokens[name] = (await call("POST", `/users/${name}/token`)).token;
     }
@@ -118,6 +119,7 @@ test("Changes are followed live, and the lab answers", async () => {
 
 test("Logging out clears the page, and asks for a token again", async () => {
     await show("data");
+    await page.getByRole("button", { name: "List" }).click();
     await page.getByText("user/1").waitFor();
     await page.getByRole("button", { name: "Log out" }).click();
     await field().waitFor();
@@ -132,10 +134,25 @@ test("Without the operate permission the page changes records only, and a refusa
     await other.getByText("the operate permission is missing").first().waitFor();
     await show("data", other);
     await other.getByText("the operate permission is missing").waitFor({ state: "detached" });
+    await other.getByRole("button", { name: "List" }).click();
     await save("user/1", "Bob", other);
     await other.getByText("Saved as version").waitFor();
     await save("price", "0", other);
     await other.getByText(/user:bob needs the write permission for "price"/).waitFor();
+    await other.close();
+});
+
+test("A user who may read one prefix sees it in the tree, and is told which permission other keys need", async () => {
+    const other = await open();
+    await logIn("eve", other);
+    await show("data", other);
+    await other.getByText("1 prefix shown. Only the keys that you have permission to read are listed.").waitFor();
+    assert.deepEqual(await other.getByRole("rowheader").allTextContents(), ["user/"]);
+    await other.getByLabel("Database").selectOption("1");
+    await other.getByText(/user:eve needs the read permission for "\{redis:1\}"/).waitFor();
+    await show("locks", other);
+    await other.getByText(/user:eve needs the read permission for "locks\/"/).waitFor();
+    assert.equal(await other.getByText("No process holds").count(), 0);
     await other.close();
 });
 

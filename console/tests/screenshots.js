@@ -1,6 +1,7 @@
 // Photographs every view of a cluster at work, dark and light, wide and narrow: node screenshots.js FOLDER
 import { spawn } from "node:child_process";
-import { address, call, root, startBrowser, startCluster } from "./cluster.js";
+import { address, call, put, redis, root, startBrowser, startCluster } from "./cluster.js";
+import { folderOf, holder, store } from "./lock-records.js";
 
 const folder = process.argv[2];
 const formats = ["dark", "light"].flatMap(colorScheme => [
@@ -40,9 +41,19 @@ try {
     await take("metrics");
 
     await show("data");
-    await everywhere(page => page.getByRole("button", { name: order(3) }).click());
-    await everywhere(page => page.getByRole("button", { name: "JSON", exact: true }).click());
+    for (const name of ["user:", "17:", "profile", "JSON"]) {
+        await everywhere(page => page.getByRole("button", { name, exact: true }).click());
+    }
+
     await take("data");
+    await holdLocks();
+    await show("locks");
+    await everywhere(page => page.getByText("4 locks").waitFor());
+    await take("locks");
+    await show("queues");
+    await everywhere(page => page.getByRole("button", { name: "emails" }).click());
+    await everywhere(page => page.getByRole("region", { name: "Table of jobs" }).waitFor());
+    await take("queues");
 
     await call("PUT", "/config/mode", { mode: "sync", shards: "all" });
     await show("cap");
@@ -109,10 +120,42 @@ function run(...words) {
     return { input: command.stdin, ended };
 }
 
-function fill() {
+async function fill() {
     const load = run("load", "-");
     load.input.end(Array.from({ length: orders }, (_, i) => `${order(i)}\t${valueOf(i)}\n`).join(""));
-    return load.ended;
+    await load.ended;
+    await put({
+        "config/currency": "EUR",
+        "config/theme": "dark",
+        "user:17:profile": JSON.stringify({ name: "Ann", city: "Lisbon", newsletter: true }),
+        "user:18:profile": JSON.stringify({ name: "Bob", city: "Oslo", newsletter: false }),
+        "queue/{emails}/dead/1700000000000-000000000000000000000001-010": JSON.stringify({
+            format: 1,
+            enqueuedAtMs: 1,
+            id: "welcome-17",
+            error: "The mail server did not respond.",
+            payload: { user: 17 },
+        }),
+        visits: "48211",
+    });
+    await put({ "user:17:session": "c1f0a7e2" }, { ttlSeconds: 1800 });
+    await redis("HSET user:17:cart book 2 pen 1");
+    await redis("RPUSH user:17:orders 42 977 1204");
+    await redis("ZADD leaderboard 310 ann 275 bob");
+}
+
+async function holdLocks() {
+    const [web1, web2, worker] = ["web-1 process 4120", "web-2 process 3877", "worker-1 process 912"];
+    const held = (part, process) => ({ [part]: holder(process), [`fence-of-${part}`]: holder(process) });
+    const waiting = (claim, id, process) => ({ [`wait-${claim}-${id}`]: `1.0.${id}.0`, [`wait-n-${id}`]: process });
+    for (const [name, ...parts] of [
+        ["invoices", held("lock", web1), waiting("l", 1, worker), waiting("l", 2, web2)],
+        ["cleaner", held("lock", worker), waiting("l", 1, web1)],
+        ["exports", held("seat-0", web2), held("seat-1", worker)],
+        ["catalog", { "reader-1": holder(web1), "reader-2": holder(web2) }, held("writer", worker)],
+    ]) {
+        await store(folderOf(name), Object.assign({}, ...parts), 15);
+    }
 }
 
 /** A client that reads and writes until all pictures are taken. */

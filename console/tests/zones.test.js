@@ -19,14 +19,16 @@ test("the overview says which loss the shards survive, also while the lab has pa
     await zones.getByText("The cluster can survive the loss of any zone.").waitFor();
     assert.deepEqual(await zones.getByRole("heading", { level: 3 }).allTextContents(), ["Zone a", "Zone b", "Zone c"]);
     assert.deepEqual(await violations(page), []);
+    const [a, b] = await Promise.all([0, 1].map(index => zones.locator(".card").nth(index).boundingBox()));
+    assert.ok(a.y === b.y && a.x + a.width < b.x, "The cards stand side by side, with a gap.");
 
-    for (const [button, loss] of [
-        ["Partition zone b", "no further loss"],
-        ["Reconnect zone b", "the loss of any zone"],
+    for (const [button, sentence] of [
+        ["Partition zone b", "At least one shard cannot survive another node failure."],
+        ["Reconnect zone b", "The cluster can survive the loss of any zone."],
     ]) {
         await show("chaos", page);
         await page.getByRole("button", { name: button }).click();
         await show("overview", page);
-        await zones.getByText(`The cluster can survive ${loss}.`).waitFor();
+        await zones.getByText(sentence).waitFor();
     }
 });

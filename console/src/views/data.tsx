@@ -1,177 +1,146 @@
-// Records by prefix, and live what happens to them.
-import { useEffect, useRef, useState } from "preact/hooks";
-import { explain, send } from "../calls";
+// The records of a database as a tree or a list, and live what happens to them.
+import { useEffect, useState } from "preact/hooks";
+import { explain } from "../calls";
 import { ask, url } from "../connection";
-import { isCollection, sizeOf } from "../elements";
+import { DatabaseChoice } from "../databases";
 import { follow } from "../events";
-import { Expiry } from "../expiry";
-import { plural } from "../format";
-import { Explain } from "../parts";
+import { type Change, type ChangeListeners, type Filter, types } from "../key-level";
+import { KeyTree, type Tree } from "../key-tree";
+import { encoded, prefixOfDatabase, type RawKey, rawOf } from "../keys";
+import { Choice, Explain, keep, recall } from "../parts";
 import { RecordEditor } from "../record-editor";
 import { useKnown } from "../store";
-import { type Item, nameOf, preview } from "../values";
+import type { Item } from "../values";
 
-const page = 100;
+type Layout = "tree" | "list";
+
+const layouts = [
+    ["tree", "Tree"],
+    ["list", "List"],
+] as const;
+
+const typingPauseMs = 150;
 
 export function DataView() {
-    const [prefix, setPrefix] = useState("");
-    const [items, setItems] = useState<Item[]>([]);
-    const [cursor, setCursor] = useState<string | null>(null);
-    const [problem, setProblem] = useState<string | null>(null);
+    const [database, setDatabase] = useState("0");
+    const [typed, setTyped] = useState("");
+    const [type, setType] = useState<Filter["type"]>("");
+    const [layout, setLayout] = useState<Layout>(() => (recall("layout") === "list" ? "list" : "tree"));
+    const [expanded, setExpanded] = useState<ReadonlySet<RawKey>>(new Set());
     const [open, setOpen] = useState<Item | "new" | null>(null);
-    const [isLive, setLive] = useState(false);
-    const [isFollowing, setFollowing] = useState(false);
-    const asked = useRef(0);
-    const more = useRef(cursor);
-    more.current = cursor;
-    const node = useKnown("hello")?.node;
+    const [latest, setLatest] = useState<Item | undefined>();
+    const [reloads, setReloads] = useState(0);
+    const [listeners] = useState<ChangeListeners>(() => new Set());
 
-    const search = async (from: string | null) => {
-        const turn = ++asked.current;
-        const query = from ? `cursor=${encodeURIComponent(from)}` : `prefix=${encodeURIComponent(prefix)}`;
-        const answer = await send<{ items: Item[]; cursor?: string }>({
-            method: "GET",
-            path: `/kv?${query}&limit=${page}`,
-        });
-        if (turn !== asked.current) {
-            return;
-        }
-
-        setProblem(answer.problem);
-        if (answer.ok) {
-            setItems(old => (from ? [...old, ...answer.body.items] : answer.body.items));
-            setCursor(answer.body.cursor ?? null);
+    const databasePrefix = prefixOfDatabase(database);
+    const prefix = rawOf({ key: databasePrefix + useSettled(typed) });
+    const selected = open && open !== "new" ? rawOf(open) : null;
+    const reload = () => setReloads(before => before + 1);
+    const announce = (change: Change) => {
+        for (const listener of listeners) {
+            listener(change);
         }
     };
-    useEffect(() => {
-        const timer = setTimeout(() => search(null), 150);
-        return () => clearTimeout(timer);
-    }, [prefix]);
+    const watch = useWatch(prefix, reload, announce);
 
-    // The stream goes on with whichever node the page is connected to. Its first heartbeat says that from now on every
-    // change is reported, so the existing records are read at that point.
-    useEffect(() => {
-        setFollowing(false);
-        if (!isLive) {
-            return;
-        }
-
-        let hasBegun = false;
-        return follow(url(`/watch?prefix=${encodeURIComponent(prefix)}`), ask, {
-            async onEvent(name, data) {
-                const event = JSON.parse(data);
-                if (name === "refused") {
-                    // It can't begin yet. It is tried again.
-                    hasBegun = false;
-                    setFollowing(false);
-                    setProblem(explain(event, event.status));
-                } else if (name === "heartbeat" && !hasBegun) {
-                    hasBegun = true;
-                    await search(null);
-                    setFollowing(true);
-                } else if (["put", "delete", "expire"].includes(name)) {
-                    setItems(old => apply(old, { ...event, expiresAtMs: null }, name === "put", more.current));
-                }
-            },
-            async onRefusal(answer) {
-                setLive(false);
-                setProblem(explain(await answer.json().catch(() => ({})), answer.status));
-            },
-        });
-    }, [isLive, prefix, node]);
-
-    const changed = (name: string, item: Item | null) => {
-        setItems(old => apply(old, item ?? { key: name, version: "" }, item !== null, more.current));
+    const select = (item: Item | "new" | null) => {
+        setLatest(item && item !== "new" ? item : undefined);
         setOpen(item);
+    };
+    const tree: Tree = {
+        database: databasePrefix,
+        filter: { type, isFlat: layout === "list" },
+        reloads,
+        listeners,
+        expanded,
+        selected,
+        isLive: watch.isOn,
+        onToggle: group => setExpanded(toggled(expanded, group)),
+        onSelect: select,
+        onSelectedShown: setLatest,
     };
     return (
         <>
             <Explain>
-                Every record has a version. Saving is a compare-and-swap: it replaces only the version that you opened.
-                If someone else has changed the record, nothing is overwritten, and you see both values.
+                The tree groups keys by the separators <code>:</code> and <code>/</code>. Every record has a version.
+                Saving is a compare-and-swap: it replaces only the version that you opened. If someone else has changed
+                the record, nothing is overwritten, and you see both values.
             </Explain>
             <div class="tools">
+                <DatabaseChoice
+                    value={database}
+                    onChange={name => {
+                        setDatabase(name);
+                        select(null);
+                    }}
+                />
+                <select
+                    aria-label="Type"
+                    value={type}
+                    onChange={event => setType(event.currentTarget.value as Filter["type"])}>
+                    <option value="">All types</option>
+                    {Object.entries(types).map(([value, name]) => (
+                        <option key={value} value={value}>
+                            {name}
+                        </option>
+                    ))}
+                </select>
                 <input
                     type="search"
-                    value={prefix}
+                    value={typed}
                     aria-label="Key prefix"
                     placeholder="Key prefix"
                     spellcheck={false}
-                    onInput={event => setPrefix(event.currentTarget.value)}
+                    autocapitalize="off"
+                    onInput={event => setTyped(event.currentTarget.value)}
                 />
-                <label class="check">
-                    <input type="checkbox" checked={isLive} onChange={event => setLive(event.currentTarget.checked)} />
-                    Follow changes live
-                </label>
-                {isLive && (
-                    <span class="quiet" role="status">
-                        {isFollowing ? "Every change appears here" : "Connecting"}
-                    </span>
-                )}
-                <button type="button" onClick={() => search(null)}>
+                <Choice
+                    label="Layout"
+                    value={layout}
+                    options={layouts}
+                    onChange={next => {
+                        keep("layout", next);
+                        setLayout(next);
+                    }}
+                />
+                <button type="button" onClick={reload}>
                     Read again
                 </button>
-                <button type="button" onClick={() => setOpen("new")}>
+                <button type="button" onClick={() => select("new")}>
                     New record
                 </button>
+                <label class="check">
+                    <input
+                        type="checkbox"
+                        checked={watch.isOn}
+                        onChange={event => watch.turn(event.currentTarget.checked)}
+                    />
+                    Follow changes live
+                </label>
+                {watch.isOn && (
+                    <span class="quiet" role="status">
+                        {watch.hasBegun ? "Every change appears here" : "Connecting"}
+                    </span>
+                )}
             </div>
-            {problem && (
+            {watch.problem && (
                 <p class="notice bad" role="alert">
-                    {problem}
+                    {watch.problem}
                 </p>
             )}
             <div class={`browser ${open ? "split" : ""}`}>
-                <div class="scroll tall" tabIndex={0} role="region" aria-label="Records">
-                    <table class="records">
-                        <thead>
-                            <tr>
-                                <th>Key</th>
-                                <th>Value</th>
-                                <th>Expires</th>
-                            </tr>
-                        </thead>
-                        <tbody>
-                            {items.map(item => (
-                                <tr key={`${nameOf(item)} ${item.version}`} class={isLive ? "arrives" : ""}>
-                                    <th scope="row">
-                                        <button
-                                            type="button"
-                                            class="plain"
-                                            aria-pressed={
-                                                open !== null && open !== "new" && nameOf(open) === nameOf(item)
-                                            }
-                                            onClick={() => setOpen(item)}>
-                                            {nameOf(item) || " "}
-                                        </button>
-                                    </th>
-                                    <td>
-                                        {item.type && <span class="tag">{item.type}</span>}{" "}
-                                        {isCollection(item) ? sizeOf(item) : preview(item)}
-                                    </td>
-                                    <td>
-                                        <Expiry at={item.expiresAtMs} />
-                                    </td>
-                                </tr>
-                            ))}
-                        </tbody>
-                    </table>
-                    {items.length === 0 && !problem && <p class="empty">No key has this prefix.</p>}
-                    {cursor && (
-                        <button type="button" onClick={() => search(cursor)}>
-                            Show more
-                        </button>
-                    )}
-                    <p class="quiet">
-                        {plural(items.length, "record")} shown{cursor && "; there are more"}.
-                    </p>
-                </div>
+                <KeyTree key={`${type} ${layout} ${database} ${prefix}`} tree={tree} prefix={prefix} />
                 {open && (
                     <RecordEditor
-                        key={open === "new" ? "new" : nameOf(open)}
+                        key={selected === null ? "new" : `record ${selected}`}
                         item={open === "new" ? null : open}
-                        latest={open === "new" ? undefined : items.find(item => nameOf(item) === nameOf(open))}
-                        onChange={changed}
-                        onClose={() => setOpen(null)}
+                        database={databasePrefix}
+                        latest={latest}
+                        onChange={(record, item) => {
+                            announce({ key: rawOf(record), item });
+                            select(item);
+                        }}
+                        onClose={() => select(null)}
                     />
                 )}
             </div>
@@ -179,18 +148,64 @@ export function DataView() {
     );
 }
 
-/** Puts a change in its place. Behind the last page that is shown it has none yet. */
-function apply(items: Item[], item: Item, isThere: boolean, cursor: string | null): Item[] {
-    const name = nameOf(item);
-    const others = items.filter(other => nameOf(other) !== name);
-    if (!isThere) {
-        return others;
-    }
+function toggled<T>(set: ReadonlySet<T>, member: T): Set<T> {
+    return new Set(set.has(member) ? [...set].filter(other => other !== member) : [...set, member]);
+}
 
-    const at = others.findIndex(other => nameOf(other) > name);
-    return at < 0
-        ? cursor && others.length === items.length
-            ? others
-            : [...others, item]
-        : others.toSpliced(at, 0, item);
+/** A text once the user has stopped typing it. */
+function useSettled(text: string): string {
+    const [settled, setSettled] = useState(text);
+    useEffect(() => {
+        const timer = setTimeout(() => setSettled(text), typingPauseMs);
+        return () => clearTimeout(timer);
+    }, [text]);
+    return settled;
+}
+
+/**
+ * Watches a prefix while it is turned on, at whichever node the page is connected to. The stream's first heartbeat says
+ * that every change is reported from then on, so `onBegin` must read the existing records again.
+ */
+function useWatch(prefix: RawKey, onBegin: () => void, onChange: (change: Change) => void) {
+    const [isOn, setOn] = useState(false);
+    const [hasBegun, setBegun] = useState(false);
+    const [problem, setProblem] = useState<string | null>(null);
+    const node = useKnown("hello")?.node;
+    useEffect(() => setProblem(null), [prefix]);
+    useEffect(() => {
+        setBegun(false);
+        if (!isOn) {
+            return;
+        }
+
+        let awaitsHeartbeat = true;
+        return follow(url(`/watch?prefix=${encoded(prefix)}`), ask, {
+            onEvent(name, data) {
+                const event = JSON.parse(data);
+                if (name === "refused") {
+                    // The watch can't begin yet, and is tried again.
+                    awaitsHeartbeat = true;
+                    setBegun(false);
+                    setProblem(explain(event, event.status));
+                } else if (name === "heartbeat" && awaitsHeartbeat) {
+                    awaitsHeartbeat = false;
+                    setBegun(true);
+                    setProblem(null);
+                    onBegin();
+                } else if (["put", "delete", "expire"].includes(name)) {
+                    onChange({ key: rawOf(event), item: name === "put" ? { ...event, expiresAtMs: null } : null });
+                }
+            },
+            async onRefusal(answer) {
+                setOn(false);
+                setProblem(explain(await answer.json().catch(() => ({})), answer.status));
+            },
+        });
+    }, [isOn, prefix, node]);
+
+    const turn = (on: boolean) => {
+        setProblem(null);
+        setOn(on);
+    };
+    return { isOn, hasBegun, problem, turn };
 }

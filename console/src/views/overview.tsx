@@ -11,7 +11,7 @@ import { Zones } from "../zones";
 
 export function OverviewView() {
     const cluster = useKnown("cluster");
-    const total = useKnown("numbers")?.total;
+    const numbers = useKnown("numbers");
     const lab = useKnown("hello")?.lab;
     if (!cluster) {
         return <p class="empty">Waiting for the state of the cluster.</p>;
@@ -33,7 +33,7 @@ export function OverviewView() {
                     ))}
                 </ul>
             )}
-            {total && <Tiles total={total} cluster={cluster} />}
+            {numbers && <Tiles numbers={numbers} cluster={cluster} />}
             <Nodes />
             <Transfers shards={cluster.shards} />
             {cluster.hasQuotas && <Quotas />}

@@ -3,7 +3,8 @@ import { useEffect, useState } from "preact/hooks";
 import { Act, type ChangeAnswer, type Deed } from "../actions";
 import { type Answer, type Call, flotilla, quote, send } from "../calls";
 import { count, pause, plural, span } from "../format";
-import { Choice, Explain, keep, recall } from "../parts";
+import { Choice, Explain, keep, PrefixField, recall } from "../parts";
+import { useRefreshed } from "../refreshed";
 import { Table } from "../table";
 
 type State = "dead" | "delayed" | "waiting" | "running";
@@ -31,7 +32,6 @@ interface Selection {
     id?: string;
 }
 
-const refreshMs = 2000;
 const jobsShown = 50;
 const charactersShown = 2000;
 
@@ -52,7 +52,7 @@ const timeTitles: Record<State, string> = {
 export function QueuesView() {
     const [prefix, setPrefix] = useState(() => recall("queuePrefix") ?? "");
     const [chosen, setChosen] = useState<string | null>(null);
-    const answer = useRefreshed<Queue>(`/queues?${new URLSearchParams({ prefix })}`, "queues", true);
+    const answer = useRefreshed<Queue>(`/queues?${new URLSearchParams({ prefix })}`, "queues", Infinity);
     const [found, setFound] = useState<string[]>([]);
     useEffect(() => {
         const search = send<{ prefixes?: string[] }>({ method: "GET", path: "/queues/prefixes" });
@@ -70,22 +70,14 @@ export function QueuesView() {
                 waited for a worker. A job is dead if all its attempts have failed. Completed jobs are deleted.
             </Explain>
             <div class="tools">
-                <input
-                    type="search"
-                    value={prefix}
-                    aria-label="Key prefix of the application"
+                <PrefixField
+                    label="Key prefix of the application"
                     placeholder="Key prefix, such as shop/"
-                    spellcheck={false}
-                    onInput={event => changePrefix(event.currentTarget.value)}
+                    foundLabel="Key prefixes that have queues"
+                    value={prefix}
+                    found={found}
+                    onChange={changePrefix}
                 />
-                {found.length > 0 && (
-                    <Choice
-                        label="Key prefixes that have queues"
-                        value={prefix}
-                        options={found.map(one => [one, one || "No prefix"] as const)}
-                        onChange={changePrefix}
-                    />
-                )}
             </div>
             {answer?.problem && (
                 <p class="notice bad" role="alert">
@@ -157,7 +149,7 @@ function Jobs(props: { prefix: string; name: string }) {
     const [state, setState] = useState<State>("dead");
     const selection = { ...props, state };
     const query = new URLSearchParams({ ...selection, limit: `${jobsShown}` });
-    const answer = useRefreshed<Job>(`/queues/jobs?${query}`, "jobs", false);
+    const answer = useRefreshed<Job>(`/queues/jobs?${query}`, "jobs", 1);
     const jobs = answer?.items ?? [];
     return (
         <section aria-label={`Jobs of ${props.name}`}>
@@ -256,42 +248,4 @@ async function changeAllPages(call: Call, done: string): Promise<Answer<ChangeAn
             return { ...answer, problem, body: { detail: `${done} ${plural(jobs, "job")}` } };
         }
     }
-}
-
-interface Listing<T> {
-    items: T[];
-    hasMore: boolean;
-    problem: string | null;
-}
-
-/** Reads the list in one field of a response, and reads it again every few seconds. Null until the first response. */
-function useRefreshed<T>(path: string, field: string, readsAllPages: boolean): Listing<T> | null {
-    const [listing, setListing] = useState<Listing<T> | null>(null);
-    useEffect(() => {
-        let isOver = false;
-        const read = async () => {
-            const next: Listing<T> = { items: [], hasMore: false, problem: null };
-            let cursor: string | undefined;
-            do {
-                const page: string = cursor ? `${path}&cursor=${encodeURIComponent(cursor)}` : path;
-                const answer = await send<Record<string, T[]> & { cursor?: string }>({ method: "GET", path: page });
-                next.items.push(...(answer.body[field] ?? []));
-                next.problem = answer.problem;
-                cursor = answer.body.cursor;
-                next.hasMore = cursor !== undefined;
-            } while (cursor && readsAllPages && !isOver);
-
-            if (!isOver) {
-                setListing(next);
-                timer = setTimeout(read, refreshMs);
-            }
-        };
-        setListing(null);
-        let timer = setTimeout(read, 150);
-        return () => {
-            isOver = true;
-            clearTimeout(timer);
-        };
-    }, [path]);
-    return listing;
 }

@@ -4,9 +4,9 @@ import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { type Answer, send } from "../calls";
 import { bytes, clock, compact, count, latency, plural, share } from "../format";
+import { labelOf, rawOf } from "../keys";
 import { Choice, Explain } from "../parts";
 import { BarCell, Table } from "../table";
-import { nameOf } from "../values";
 
 type Key = { key?: string; keyBase64?: string };
 type Counts = { requests: number; writes: number };
@@ -279,7 +279,7 @@ const keyCell = (row: Key, choose: Choose) =>
             <code>{row.key}</code>
         </button>
     ) : (
-        <code>{row.keyBase64 ? nameOf(row) : "–"}</code>
+        <code>{row.keyBase64 ? labelOf(rawOf(row)) : "–"}</code>
     );
 
 const clientCell = (client: Client) => (

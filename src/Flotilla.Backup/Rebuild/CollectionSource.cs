@@ -24,6 +24,9 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, RedisCall C
     /// </summary>
     public bool CountsConsumers { get; init; }
 
+    /// <summary>Whether to leave out the elements. The digest of a stream then covers only its counters and consumer groups.</summary>
+    public bool SkipsElements { get; init; }
+
     /// <summary>Whether a reply is an error because another client has removed or replaced what was to be read.</summary>
     public static bool IsGone(RespReply reply) =>
         reply.Bytes.Span.StartsWith("WRONGTYPE"u8) || reply.Bytes.Span.StartsWith("NOGROUP"u8) || reply.Text is "ERR no such key";
@@ -32,7 +35,7 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, RedisCall C
     public async IAsyncEnumerable<ReadOnlyMemory<byte>[]> ElementsAsync()
     {
         var count = FirstPageElements;
-        var cursor = ElementPage.First;
+        var cursor = SkipsElements ? null : ElementPage.First;
         while (cursor is not null)
         {
             var (elements, nextCursor, error) = await ElementPage.ReadAsync(Call, Type, Key, cursor, count);

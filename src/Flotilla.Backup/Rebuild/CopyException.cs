@@ -10,4 +10,7 @@ internal sealed class CopyException(string message, FailureKind kind = FailureKi
 
     /// <summary>Whether the cause is a restart of Redis, which invalidates its cursors.</summary>
     public bool IsRestart { get; init; }
+
+    /// <summary>Whether <c>copy-redis --follow</c> can recover by connecting to Redis again and comparing all keys.</summary>
+    public bool IsRecoverable { get; init; }
 }

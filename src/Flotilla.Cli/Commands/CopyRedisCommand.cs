@@ -6,6 +6,7 @@ using Flotilla.Backup.Transport;
 using Flotilla.Cli.Certificates;
 using Flotilla.Cli.Flags;
 using Flotilla.Cli.FromRedis;
+using Flotilla.Cli.FromRedis.Following;
 using Flotilla.Cli.Output;
 using Flotilla.Client;
 using Flotilla.Contracts.Security;
@@ -14,19 +15,11 @@ using Flotilla.Shards.Hosting;
 
 namespace Flotilla.Cli.Commands;
 
-/// <summary>Result of <c>flotilla copy-redis</c>.</summary>
-/// <param name="Copied">Keys stored in this run.</param>
-/// <param name="Deleted">Records deleted because Redis does not have them.</param>
-/// <param name="Compared">Keys of Redis that were compared.</param>
-/// <param name="Differences">How Flotilla differs from Redis.</param>
-/// <param name="NotCopied">What Flotilla can't hold.</param>
-internal sealed record CopyReport(
-    long Copied, long Deleted, long Compared, IReadOnlyList<Finding> Differences, IReadOnlyList<Finding> NotCopied);
-
 /// <summary><c>flotilla copy-redis</c>.</summary>
 internal sealed class CopyRedisCommand : CliCommand
 {
     private const string LostKeysAdvice = "Make sure that Redis has lost no keys before you use --delete-extra again.";
+    private const string FollowAgainAdvice = "To follow again, run the command with --force --delete-extra.";
 
     private static readonly Flag<string> Match = new(
         "--match", "PATTERN", "Copy only the keys that match this pattern, as in SCAN", Readers.SomeText, "*");
@@ -38,6 +31,11 @@ internal sealed class CopyRedisCommand : CliCommand
     private static readonly Toggle DeleteExtra = new(
         "--delete-extra", "Delete the records in Flotilla that match the pattern but do not exist in Redis");
     private static readonly Toggle CompareOnly = new("--compare-only", "Only compare the two sides, without writing anything");
+    private static readonly Toggle Follow = new(
+        "--follow", "After the copy, keep applying the changes of Redis. Ctrl-C then checks whether it is safe to switch to Flotilla");
+    private static readonly Flag<TimeSpan> QuietPeriod = new(
+        "--quiet-period", "TIME", "With --follow: how long Redis must receive no writes in the final check",
+        Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromHours(1)), "1s");
     private static readonly Flag<TimeSpan> Tolerance = new(
         "--ttl-tolerance", "TIME", "Maximum difference between two expiry times that still count as equal",
         Readers.Time(TimeSpan.Zero, TimeSpan.FromDays(365)), "15s");
@@ -75,25 +73,23 @@ internal sealed class CopyRedisCommand : CliCommand
             "copy-redis",
             "Copies the keys of a running Redis or Redis Cluster with their expiry times, and then compares both sides. "
                 + "To resume after an interruption, run the same command again. "
-                + "The exit code is 7 if the sides differ, and 8 if they are equal except for Redis keys that can't be copied.",
+                + "The exit code is 7 if the sides differ, and 8 if they are equal except for Redis keys that can't be copied. "
+                + "With --follow, it is 12 if Redis was still being written, or if a change may have been missed.",
             "flotilla copy-redis redis://127.0.0.1:6379", "copies all databases into an empty cluster",
+            "flotilla copy-redis redis://127.0.0.1:6379 --follow", "copies, and then follows the changes until Ctrl-C",
             "flotilla copy-redis redis://127.0.0.1:6379 --force --delete-extra", "copies again, after the writers have stopped",
             "flotilla copy-redis rediss://ann@cache:6380/2 --redis-password-file pw --compare-only", "writes nothing")
     {
         Add(_url);
-        Use(Match, Into, Force, DeleteExtra, CompareOnly, Tolerance, PasswordFile, Password, Authorities, Certificate, TlsName);
-        Use(RedisTimeout, MaxKey, MaxValue, ProgressFile, GiveUpAfter);
+        Use(Match, Into, Force, DeleteExtra, CompareOnly, Follow, QuietPeriod, Tolerance);
+        Use(PasswordFile, Password, Authorities, Certificate, TlsName, RedisTimeout, MaxKey, MaxValue, ProgressFile, GiveUpAfter);
         Use(CommonFlags.Client);
     }
 
     /// <inheritdoc/>
     public override async Task<int> RunAsync(Invocation invocation)
     {
-        if (invocation.Get(CompareOnly) && invocation.Get(DeleteExtra))
-        {
-            throw new UsageException($"{CompareOnly.Name} writes nothing, so it can't be combined with {DeleteExtra.Name}");
-        }
-
+        CheckCombinations(invocation);
         var url = RedisUrl.Parse(invocation.Argument(_url)!, ReadPassword(invocation));
         if (invocation.TryGet(TlsName, out var tlsName))
         {
@@ -106,11 +102,16 @@ internal sealed class CopyRedisCommand : CliCommand
         var retries = new CopyRetries(invocation.Shell, invocation.Get(GiveUpAfter));
 
         // No idempotency keys, as in `load`, because writing the same value twice is harmless.
-        var options = BulkPuts.Options(CommonFlags.ClientOptions(invocation), Copier.Workers) with { ExactlyOnce = false };
+        var options = BulkPuts.Options(CommonFlags.ClientOptions(invocation), KeyWriter.Workers) with { ExactlyOnce = false };
         using var client = new FlotillaClient(options);
         if (await client.StatusAsync(retries.Stop) is { Document: null } status)
         {
             return CommonFlags.Explain(invocation, status.Outcome, status.Error);
+        }
+
+        if (invocation.Get(Follow))
+        {
+            return await FollowAsync(invocation, url, tls, client, retries);
         }
 
         var into = invocation.Get(Into) is { } database ? $" as database {database.Name}" : "";
@@ -120,9 +121,7 @@ internal sealed class CopyRedisCommand : CliCommand
         // The loop repeats only if Redis restarts, because a restart invalidates the cursor of the scan.
         while (true)
         {
-            using var source = new RedisSource(
-                url, Encoding.UTF8.GetBytes(invocation.Get(Match)), invocation.Get(Into),
-                address => new RedisLink(address, tls, invocation.Get(RedisTimeout), retries));
+            using var source = NewSource(invocation, url, tls, retries);
             try
             {
                 await source.OpenAsync();
@@ -145,6 +144,76 @@ internal sealed class CopyRedisCommand : CliCommand
 
                 return problem is CopyException failure ? ExitCode.Of(failure.Kind) : ExitCode.Interrupted;
             }
+        }
+    }
+
+    private static void CheckCombinations(Invocation invocation)
+    {
+        var follows = invocation.Get(Follow);
+        if (invocation.Get(CompareOnly) && (follows || invocation.Get(DeleteExtra)))
+        {
+            throw new UsageException(
+                $"{CompareOnly.Name} writes nothing, so it can't be combined with {(follows ? Follow : DeleteExtra).Name}");
+        }
+
+        if (follows && invocation.Get(Force) && !invocation.Get(DeleteExtra))
+        {
+            throw new UsageException(
+                $"{Follow.Name} deletes the records that Redis does not have. To allow that with {Force.Name}, add {DeleteExtra.Name}");
+        }
+
+        if (follows && invocation.IsTyped(ProgressFile))
+        {
+            throw new UsageException($"{Follow.Name} can't resume an earlier run, so it can't be combined with {ProgressFile.Name}");
+        }
+
+        if (!follows && invocation.IsTyped(QuietPeriod))
+        {
+            throw new UsageException($"{QuietPeriod.Name} needs {Follow.Name}");
+        }
+    }
+
+    private static RedisSource NewSource(Invocation invocation, RedisUrl url, Credentials? tls, CopyRetries retries) => new(
+        url, Encoding.UTF8.GetBytes(invocation.Get(Match)), invocation.Get(Into),
+        address => new RedisLink(address, tls, invocation.Get(RedisTimeout), retries))
+    {
+        ExpectsNewKeys = invocation.Get(Follow),
+    };
+
+    private static async Task<int> FollowAsync(
+        Invocation invocation, RedisUrl url, Credentials? tls, FlotillaClient client, CopyRetries retries)
+    {
+        var follower = new Follower(url, new FollowOptions
+        {
+            Shell = invocation.Shell,
+            Client = client,
+            NewSource = (server, retriesOfSource) => NewSource(invocation, server, tls, retriesOfSource),
+            MayOverwrite = invocation.Get(Force),
+            MaxKeyBytes = invocation.Get(MaxKey),
+            MaxValueBytes = invocation.Get(MaxValue),
+            ToleranceMs = (long)invocation.Get(Tolerance).TotalMilliseconds,
+            QuietPeriod = invocation.Get(QuietPeriod),
+            RedisTimeout = invocation.Get(RedisTimeout),
+            GiveUpAfter = invocation.Get(GiveUpAfter),
+        });
+        try
+        {
+            return Report(invocation, await follower.RunAsync());
+        }
+        catch (Exception problem) when (problem is CopyException or OperationCanceledException)
+        {
+            retries.Say(problem is CopyException ? problem.Message : "interrupted before it had caught up");
+            if (problem is CopyException { IsRestart: true })
+            {
+                await invocation.Shell.Err.WriteLineAsync(LostKeysAdvice);
+            }
+
+            if (follower.HasWritten)
+            {
+                await invocation.Shell.Err.WriteLineAsync($"It is not safe to switch. {FollowAgainAdvice}");
+            }
+
+            return problem is CopyException failure ? ExitCode.Of(failure.Kind) : ExitCode.Interrupted;
         }
     }
 
@@ -202,10 +271,16 @@ internal sealed class CopyRedisCommand : CliCommand
                     output.WriteLine($"{keys,11:N0}  {reason}: {string.Join(' ', examples.Select(static key => $"\"{key}\""))}");
                 }
             }
+
+            if (report.Verdict is { } verdict)
+            {
+                output.WriteLine(verdict.Safe ? $"safe to switch: {verdict.Reason}" : $"NOT safe to switch: {verdict.Reason}");
+            }
         }
 
         return report switch
         {
+            { Verdict.Conclusive: false } => ExitCode.NotSafeToSwitch,
             { Differences.Count: > 0 } => ExitCode.Differs,
             { NotCopied.Count: > 0 } => ExitCode.NotAllCopied,
             _ => ExitCode.Done,

@@ -37,6 +37,9 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
     /// <summary>What Flotilla can't hold.</summary>
     public Findings NotCopied { get; } = new();
 
+    /// <summary>Takes the keys that differ or can't be copied, which are then not reported; null to report them.</summary>
+    public IRepairs? Repairs { get; init; }
+
     private long Now => retries.Time.UtcMs();
 
     /// <summary>Compares. With <paramref name="deletesExtra"/> it deletes the matching records that Redis does not have.</summary>
@@ -66,6 +69,26 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
         await retries.ShowAsync("comparing values", total, () => Compared, WalkRedisAsync);
         await source.CheckLayoutAsync();
         await source.WarnAsync();
+    }
+
+    /// <summary>Whether a collection in Flotilla has the digest that was computed for the collection in Redis.</summary>
+    public static async Task<bool> HasSameElementsAsync(
+        CollectionSource inFlotilla, CollectionSource inRedis, UInt128 digestInRedis, CopyRetries retries)
+    {
+        try
+        {
+            return (await inFlotilla.DigestAsync()).Digest == digestInRedis;
+        }
+        catch (CopyException refusal) when (inFlotilla.Type == RecordType.Stream && refusal.Kind == FailureKind.Permanent)
+        {
+            // No command lists a stream's consumers page by page, so Flotilla may refuse the reply as too large. Compare again, and only
+            // count the consumers. If the refusal had another reason, the second attempt throws it again.
+            var ours = await (inFlotilla with { CountsConsumers = true }).DigestAsync();
+            var theirs = await (inRedis with { CountsConsumers = true }).DigestAsync();
+            retries.Say(
+                $"{Findings.Show(inFlotilla.Key)} has too many consumers to list, so those without pending entries are only counted");
+            return ours.Digest == theirs.Digest;
+        }
     }
 
     private static bool IsSame(ReadOnlyMemory<byte> first, ReadOnlyMemory<byte> second)
@@ -117,8 +140,12 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
                     {
                         if (!IsSameExpiry(expiryInFlotilla, expiryInRedis))
                         {
-                            Differences.Add("other expiry", record.Key);
+                            Report(Differences, "other expiry", database, record.Key[prefix.Length..]);
                         }
+                    }
+                    else if (Repairs?.MayDeleteIn(database) == true)
+                    {
+                        Repairs.Repair(record.Key[prefix.Length..]);
                     }
                     else if (deletesExtra && !isEmpty)
                     {
@@ -126,7 +153,7 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
                     }
                     else if (!ExpiresSoon(expiryInFlotilla))
                     {
-                        Differences.Add(deletesExtra ? NotDeletedReason : ExtraReason, record.Key);
+                        Differences.Add(deletesExtra || Repairs is not null ? NotDeletedReason : ExtraReason, record.Key);
                     }
                 }
 
@@ -135,6 +162,7 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
 
             Interlocked.Add(ref _listed, page.Items.Count);
             cursor = page.Cursor;
+            await WaitForRepairsAsync();
         }
         while (cursor is not null);
     }
@@ -165,12 +193,18 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
             {
                 foreach (var (loss, key) in await KeyReader.LossesAsync(master, group))
                 {
-                    NotCopied.Add(loss, RecordKeyOf(master, key));
+                    Report(NotCopied, loss, master.Database, key);
+                }
+
+                foreach (var stream in group.Where(static key => key.Type == RecordType.Stream))
+                {
+                    Repairs?.NoteStream(master.Database, stream.Key);
                 }
 
                 // Also compare keys whose values can't be copied, because an earlier copy may have left a value.
                 await CompareAsync(master, group.FindAll(key => reader.KeyRefusal(master, key.Key) is null));
                 Interlocked.Add(ref _compared, group.Count);
+                await WaitForRepairsAsync();
             }
         }
     }
@@ -191,7 +225,7 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
             var storedValue = new ShownValue(record.Value, record.Type).ToStored();
             if (DifferenceOf(key, record, IsSame(key.Value, storedValue)) is { } difference)
             {
-                Differences.Add(difference, RecordKeyOf(master, key.Key));
+                Report(Differences, difference, master.Database, key.Key);
             }
         }
 
@@ -205,7 +239,7 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
             var inFlotilla = new ClusterCollections(client.SendRedisAsync, retries.NewBudget("read")).Open(key.Type, name, stop);
 
             // A digest of 0 means that the key has no elements in Redis any more, so nothing is left to compare.
-            var isSame = TypeOf(record) == key.Type ? await HasSameElementsAsync(inFlotilla, inRedis, digest) : digest == 0;
+            var isSame = TypeOf(record) == key.Type ? await HasSameElementsAsync(inFlotilla, inRedis, digest, retries) : digest == 0;
             if (isSame)
             {
                 return;
@@ -213,32 +247,14 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
 
             if (reader.ValueRefusal(longestBytes) is { } refusal)
             {
-                NotCopied.Add(refusal, name);
+                Report(NotCopied, refusal, master.Database, key.Key);
                 key = key with { Refusal = refusal };
             }
 
             if (DifferenceOf(key, record, isSame: false) is { } difference)
             {
-                Differences.Add(difference, name);
+                Report(Differences, difference, master.Database, key.Key);
             }
-        }
-    }
-
-    private async Task<bool> HasSameElementsAsync(CollectionSource inFlotilla, CollectionSource inRedis, UInt128 digestInRedis)
-    {
-        try
-        {
-            return (await inFlotilla.DigestAsync()).Digest == digestInRedis;
-        }
-        catch (CopyException refusal) when (inFlotilla.Type == RecordType.Stream && refusal.Kind == FailureKind.Permanent)
-        {
-            // No command lists a stream's consumers page by page, so Flotilla may refuse the reply as too large. Compare again, and only
-            // count the consumers. If the refusal had another reason, the second attempt throws it again.
-            var ours = await (inFlotilla with { CountsConsumers = true }).DigestAsync();
-            var theirs = await (inRedis with { CountsConsumers = true }).DigestAsync();
-            retries.Say(
-                $"{Findings.Show(inFlotilla.Key)} has too many consumers to list, so those without pending entries are only counted");
-            return ours.Digest == theirs.Digest;
         }
     }
 
@@ -247,7 +263,9 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
     {
         if (record.Outcome == CallOutcome.NotFound)
         {
-            return key.Refusal is null && !ExpiresSoon(key.ExpiresAtMs) ? "missing in Flotilla" : null;
+            // A repair is harmless even if the key is missing only because it has expired a little earlier in Flotilla.
+            var mayHaveExpired = Repairs is null && ExpiresSoon(key.ExpiresAtMs);
+            return key.Refusal is null && !mayHaveExpired ? "missing in Flotilla" : null;
         }
 
         if (key.Refusal is not null)
@@ -263,27 +281,27 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
         return isSame ? null : "other value";
     }
 
-    private byte[] RecordKeyOf(RedisLink master, byte[] key) => [.. source.PrefixOf(master.Database).Span, .. key];
+    private void Report(Findings findings, string reason, int database, byte[] key)
+    {
+        if (Repairs is null)
+        {
+            findings.Add(reason, source.RecordKeyOf(database, key));
+        }
+        else
+        {
+            Repairs.Repair(key);
+        }
+    }
+
+    private Task WaitForRepairsAsync() => Repairs?.WaitForCapacityAsync() ?? Task.CompletedTask;
+
+    private byte[] RecordKeyOf(RedisLink master, byte[] key) => source.RecordKeyOf(master.Database, key);
 
     private bool ExpiresSoon(long expiresAtMs) => expiresAtMs != 0 && expiresAtMs <= Now + toleranceMs;
 
     // 0 means that the key never expires.
     private bool IsSameExpiry(long first, long second) => (first == 0) == (second == 0) && Math.Abs(first - second) <= toleranceMs;
 
-    private async Task<IReadOnlyList<BatchResult>> SendAsync(List<BatchCommand> commands)
-    {
-        if (commands.Count == 0)
-        {
-            return [];
-        }
-
-        return await retries.RepeatAsync(async () =>
-        {
-            // If no command has failed, "failed" is the default result. It has no error, which ends the retries.
-            var results = await client.BatchAsync(commands, cancel: retries.Stop);
-            var failed = results.FirstOrDefault(
-                static result => result.Outcome is CallOutcome.Failed or CallOutcome.Unavailable or CallOutcome.Unknown);
-            return (results, failed.Outcome, failed.Error);
-        });
-    }
+    private async Task<IReadOnlyList<BatchResult>> SendAsync(List<BatchCommand> commands) =>
+        commands.Count == 0 ? [] : await retries.BatchAsync(() => client.BatchAsync(commands, cancel: retries.Stop));
 }

@@ -13,8 +13,8 @@ internal sealed class CopyRetries(Shell shell, TimeSpan giveUpAfter)
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(200);
     private ProgressLine _line = new(shell, 0, 0);
 
-    /// <summary>Cancelled by Ctrl-C.</summary>
-    public CancellationToken Stop => shell.Stop;
+    /// <summary>Ends all work that uses these retries. By default, Ctrl-C cancels it.</summary>
+    public CancellationToken Stop { get; init; } = shell.Stop;
 
     /// <summary>The clock.</summary>
     public TimeProvider Time => shell.Time;
@@ -66,6 +66,16 @@ internal sealed class CopyRetries(Shell shell, TimeSpan giveUpAfter)
             await Task.Delay(Pause, Time, Stop);
         }
     }
+
+    /// <summary>Sends a batch to Flotilla, as <see cref="RepeatAsync"/> does, until none of its commands fails.</summary>
+    public Task<IReadOnlyList<BatchResult>> BatchAsync(Func<Task<IReadOnlyList<BatchResult>>> send) => RepeatAsync(async () =>
+    {
+        // If no command has failed, "failed" is the default result. It has no error, which ends the retries.
+        var results = await send();
+        var failed = results.FirstOrDefault(
+            static result => result.Outcome is CallOutcome.Failed or CallOutcome.Unavailable or CallOutcome.Unknown);
+        return (results, failed.Outcome, failed.Error);
+    });
 
     /// <summary>Reads a document from Flotilla, as <see cref="RepeatAsync"/> does.</summary>
     public Task<T> ReadAsync<T>(Func<ValueTask<DocumentResult<T>>> read)

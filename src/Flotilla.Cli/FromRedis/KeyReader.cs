@@ -40,6 +40,9 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
     /// <summary>Flotilla's longest key.</summary>
     public int MaxKeyBytes => int.CreateSaturating(maxKeyBytes);
 
+    /// <summary>Whether to refuse a key of the sharded database that Flotilla would take for a key of another database.</summary>
+    public bool RefusesDatabasePrefixes { get; init; }
+
     /// <summary>The type that has this name in Redis; a string for any other name.</summary>
     public static RecordType TypeOf(string? name) => Array.Find(Enum.GetValues<RecordType>(), type => RecordTypes.NameOf(type) == name);
 
@@ -92,6 +95,8 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
     public string? KeyRefusal(RedisLink link, byte[] key) => (source.PrefixOf(link.Database).Length + key.Length) switch
     {
         0 => "empty key",
+        _ when RefusesDatabasePrefixes && source.PrefixOf(link.Database).IsEmpty && RedisDatabase.PrefixLength(key) > 0 =>
+            "key that begins with the prefix of a database",
         var length => length > maxKeyBytes ? "key over --max-key" : null,
     };
 

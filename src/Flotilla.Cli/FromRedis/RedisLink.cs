@@ -29,6 +29,9 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan idleTim
     private readonly HashSet<string> _refusedCommands = new(StringComparer.Ordinal);
     private Stream? _stream;
 
+    /// <summary>The server, with the credentials for it.</summary>
+    public RedisUrl Url => url;
+
     /// <summary>The server's address.</summary>
     public HostPort Address => url.Address;
 
@@ -84,6 +87,15 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan idleTim
 
         _refusedCommands.Add(words);
         return null;
+    }
+
+    /// <summary>Hands an authenticated connection over to the caller, who must close it. The next call opens another one.</summary>
+    public async Task<Stream> DetachAsync()
+    {
+        await CallAsync([]);
+        var detached = _stream!;
+        _stream = null;
+        return detached;
     }
 
     /// <summary>Tells the user something about this server.</summary>
@@ -142,7 +154,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan idleTim
                 // Fail without retries, so that a wrong address is reported at once.
                 var tlsHint = tls is null ? " (does it need rediss://?)" : " (does it need --redis-cert?)";
                 var hint = problem is IOException ? tlsHint : "";
-                throw new CopyException($"Redis at {Address}: {reason}{hint}", FailureKind.Unavailable);
+                throw new CopyException($"Redis at {Address}: {reason}{hint}", FailureKind.Unavailable) { IsRecoverable = true };
             }
 
             return ([], CallOutcome.Unavailable, new CallError("unreachable", $"Redis at {Address}: {reason}", 0));
@@ -207,6 +219,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan idleTim
             throw new CopyException($"Redis at {Address} {(reported is null ? "may have" : "has")} restarted", FailureKind.Unavailable)
             {
                 IsRestart = true,
+                IsRecoverable = true,
             };
         }
 

@@ -29,7 +29,6 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? tar
     private static readonly byte[][] PageSize = RedisLink.Command("COUNT 1000");
     private readonly List<RedisLink> _masters = [];
     private readonly RedisLink[] _masterOfSlot = new RedisLink[KeySlot.Count];
-    private bool _isCluster;
 
     /// <summary>Only keys that match this pattern count.</summary>
     public byte[] Match => match;
@@ -42,19 +41,29 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? tar
     /// <summary>The databases that the copy covers, including empty ones.</summary>
     public List<int> Databases { get; } = [url.Database];
 
+    /// <summary>Whether a URL without a database covers all databases even if Redis has no keys yet.</summary>
+    public bool ExpectsNewKeys { get; init; }
+
+    /// <summary>Whether the Redis is a Redis Cluster.</summary>
+    public bool IsCluster { get; private set; }
+
+    /// <summary>One link to each server.</summary>
+    public IEnumerable<RedisLink> Servers => _masters.DistinctBy(static master => master.Address);
+
     /// <summary>The error for a Redis Cluster in which <c>SCAN</c> could miss keys.</summary>
-    public static CopyException SlotsMove() => new("slots of the Redis Cluster have moved, are moving, or have no master");
+    public static CopyException SlotsMove() =>
+        new("slots of the Redis Cluster have moved, are moving, or have no master") { IsRecoverable = true };
 
     /// <summary>Connects to all servers. Call it once, first.</summary>
     public async Task OpenAsync()
     {
         _masters.Add(linkTo(url));
-        _isCluster = await IsClusterAsync(_masters[0]);
-        if (_isCluster)
+        IsCluster = await IsClusterAsync(_masters[0]);
+        if (IsCluster)
         {
             await OpenMastersAsync((await _masters[0].CallOneAsync("CLUSTER SLOTS")).Items);
         }
-        else if (url.IsWhole && await KeyspaceAsync(_masters[0]) is { Count: > 0 } keyspace)
+        else if (url.IsWhole && await KeyspaceAsync(_masters[0]) is var keyspace && (keyspace.Count > 0 || ExpectsNewKeys))
         {
             // The URL names no database, so the copy covers all of them. If database 0 is copied into Flotilla's database N, then database
             // N of Redis is left out. Only databases that have keys get a link.
@@ -62,12 +71,33 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? tar
                 Enumerable.Range(1, RedisDatabase.Numbers - 1).Where(number => $"{number}" != targetDatabase?.Name));
             foreach (var number in Databases.Skip(1).Where(number => keyspace.GetValueOrDefault(number) > 0))
             {
-                _masters.Add(linkTo(url with { Database = number }));
-                await _masters[^1].CallAsync([]); // Connect now, so that a later restart is detected.
+                await OpenDatabaseAsync(number);
             }
         }
 
         Layout = await ReadLayoutAsync();
+    }
+
+    /// <summary>Connects to one of the <see cref="Databases"/>, unless it has a link already.</summary>
+    public async Task OpenDatabaseAsync(int database)
+    {
+        if (!Has(database))
+        {
+            _masters.Add(linkTo(url with { Database = database }));
+            await _masters[^1].CallAsync([]); // Connect now, so that a later restart is detected.
+        }
+    }
+
+    /// <summary>The databases that have keys now, whether the copy covers them or not.</summary>
+    public async Task<HashSet<int>> NonEmptyDatabasesAsync()
+    {
+        var databases = new HashSet<int>();
+        foreach (var server in Servers)
+        {
+            databases.UnionWith((await KeyspaceAsync(server)).Where(static keys => keys.Value > 0).Select(static keys => keys.Key));
+        }
+
+        return databases;
     }
 
     /// <summary>Throws if a scan since <see cref="OpenAsync"/> may have missed keys.</summary>
@@ -84,7 +114,7 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? tar
     public async Task<long> CountAsync(Findings? notCopied = null)
     {
         var keys = 0L;
-        foreach (var master in _masters.DistinctBy(static master => master.Address))
+        foreach (var master in Servers)
         {
             if (RedisLink.Field(await master.CallOneOptionalAsync("INFO replication"), "master_link_status") is "down")
             {
@@ -120,12 +150,15 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? tar
         return !await pages.AnyAsync(static page => page.Keys.Length > 0);
     }
 
-    /// <summary>Whether a database is read: it is that of the URL, or had keys at the beginning.</summary>
+    /// <summary>Whether a database is read: it is that of the URL, had keys at the beginning, or was opened later.</summary>
     public bool Has(int database) => _masters.Exists(master => master.Database == database);
 
     /// <summary>What the keys of a database begin with in Flotilla.</summary>
     public ReadOnlyMemory<byte> PrefixOf(int database) =>
         (database == url.Database ? targetDatabase : RedisDatabase.Named($"{database}"))?.Prefix ?? default;
+
+    /// <summary>The key in Flotilla for a key of Redis.</summary>
+    public byte[] RecordKeyOf(int database, byte[] key) => [.. PrefixOf(database).Span, .. key];
 
     /// <summary>Warns about losses that can't be attributed to a key.</summary>
     public async Task WarnAsync()
@@ -145,7 +178,7 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? tar
 
     /// <summary>The server that has a key, if any does.</summary>
     public RedisLink OwnerOf(int database, byte[] key) =>
-        _isCluster ? _masterOfSlot[KeySlot.Of(key)] : _masters.Find(master => master.Database == database)!;
+        IsCluster ? _masterOfSlot[KeySlot.Of(key)] : _masters.Find(master => master.Database == database)!;
 
     /// <summary>Closes the connections.</summary>
     public void Dispose() => _masters.ForEach(static master => master.Dispose());
@@ -263,7 +296,7 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? tar
         var layout = new List<string>();
         foreach (var master in _masters)
         {
-            layout.AddRange(_isCluster ? await SlotsOfAsync(master) : []);
+            layout.AddRange(IsCluster ? await SlotsOfAsync(master) : []);
             layout.Add($"{master.RunId}/{master.Database}");
         }
 

@@ -7,6 +7,7 @@ using Flotilla.Cli.Backups;
 using Flotilla.Cli.Bench;
 using Flotilla.Cli.Commands;
 using Flotilla.Cli.Doctor;
+using Flotilla.Cli.FromRedis;
 using Flotilla.Cli.Load;
 using Flotilla.Cli.Status;
 using Flotilla.Contracts.Http;

@@ -19,8 +19,15 @@ public static class Terminal
 
     public static async Task<CliResult> RunUntilAsync(string[] arguments, Env? env, string? input, CancellationToken stop)
     {
-        using var stdout = new MemoryStream();
         using var stderr = new StringWriter { NewLine = "\n" };
+        return await RunUntilAsync(arguments, env, input, stderr, stop);
+    }
+
+    /// <summary>Runs a command line whose messages the caller can read meanwhile.</summary>
+    public static async Task<CliResult> RunUntilAsync(
+        string[] arguments, Env? env, string? input, StringWriter stderr, CancellationToken stop)
+    {
+        using var stdout = new MemoryStream();
         var runner = new Recorder();
         var exit = await Application.RunAsync(arguments, new Shell
         {

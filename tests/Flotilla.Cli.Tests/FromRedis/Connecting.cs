@@ -101,7 +101,7 @@ public sealed class Connecting : CopyTest
         Says(exit == 0 ? "copied 1 keys" : "it is for other names", copy);
     }
 
-    private static Task UntilServingAsync(params RealRedis[] servers) => Task.WhenAll(servers.Select(static one => Eventually.IsTrueAsync(
+    internal static Task UntilServingAsync(params RealRedis[] servers) => Task.WhenAll(servers.Select(static one => Eventually.IsTrueAsync(
         async () => !(await one.DoAsync("CLUSTER INFO")).Contains("state:fail", StringComparison.Ordinal), "Redis Cluster serves")));
 
     // Not one of TestCertificates: a certificate of a Flotilla node counts for any name.

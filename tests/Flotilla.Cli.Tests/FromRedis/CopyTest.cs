@@ -1,5 +1,4 @@
 using System.Text.Json;
-using Flotilla.Cli.Commands;
 using Flotilla.Cli.FromRedis;
 using Flotilla.Cli.Tests.Fakes;
 

@@ -36,6 +36,9 @@ internal sealed class Relay : IAsyncDisposable
     /// <summary>Called before each SCAN with its number, from 1.</summary>
     public Func<int, Task<Fate>> OnScan { get; set; } = static _ => Task.FromResult(Fate.Passed);
 
+    /// <summary>Called with the bytes of commands, before Redis gets them.</summary>
+    public Func<string, Task> OnCommands { get; init; } = static _ => Task.CompletedTask;
+
     /// <summary>Changes the bytes of commands, so that Redis can stand in for another server.</summary>
     public Func<string, string> Rewrite { get; init; } = static commands => commands;
 
@@ -90,6 +93,7 @@ internal sealed class Relay : IAsyncDisposable
                 return;
             }
 
+            await (isCommands ? OnCommands(Encoding.Latin1.GetString(buffer, 0, read)) : Task.CompletedTask);
             Interlocked.Add(ref _replyBytes, isCommands ? 0 : read);
             var passed = buffer.AsMemory(0, fate == Fate.Passed ? read : 0);
             passed = isCommands ? Encoding.Latin1.GetBytes(Rewrite(Encoding.Latin1.GetString(passed.Span))) : passed;

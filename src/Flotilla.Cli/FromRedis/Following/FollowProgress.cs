@@ -1,0 +1,47 @@
+namespace Flotilla.Cli.FromRedis.Following;
+
+/// <summary>What <c>copy-redis --follow</c> keeps from one <see cref="FollowSession"/> to the next. Thread-safe.</summary>
+internal sealed class FollowProgress
+{
+    private long _copied;
+    private long _deleted;
+    private volatile bool _hasCaughtUp;
+
+    /// <summary>The databases that are followed.</summary>
+    public FollowedDatabases Databases { get; } = new();
+
+    /// <summary>Whether any session has caught up. From then on, Ctrl-C asks for the verdict instead of interrupting the command.</summary>
+    public bool HasCaughtUp
+    {
+        get => _hasCaughtUp;
+        set => _hasCaughtUp = value;
+    }
+
+    /// <summary>The number of keys in the last complete comparison.</summary>
+    public long Compared { get; set; }
+
+    /// <summary>Counts keys that were stored or deleted in Flotilla.</summary>
+    public void Count(long copied, long deleted)
+    {
+        Interlocked.Add(ref _copied, copied);
+        Interlocked.Add(ref _deleted, deleted);
+    }
+
+    /// <summary>The report if the final check could not tell whether both sides are equal.</summary>
+    public CopyReport Inconclusive(string reason) => ReportOf([], [], new SwitchVerdict(Safe: false, Conclusive: false, reason));
+
+    /// <summary>The report if Redis was quiet during the final check, and no change was missed.</summary>
+    public CopyReport Conclusive(IReadOnlyList<Finding> differences, IReadOnlyList<Finding> notCopied)
+    {
+        var reason = (differences.Count, notCopied.Count) switch
+        {
+            (> 0, _) => "Redis and Flotilla differ",
+            (_, > 0) => "Redis and Flotilla are equal, except for the keys that can't be copied",
+            _ => "Redis and Flotilla are equal",
+        };
+        return ReportOf(differences, notCopied, new SwitchVerdict(Safe: differences.Count == 0, Conclusive: true, reason));
+    }
+
+    private CopyReport ReportOf(IReadOnlyList<Finding> differences, IReadOnlyList<Finding> notCopied, SwitchVerdict verdict) =>
+        new(Interlocked.Read(ref _copied), Interlocked.Read(ref _deleted), Compared, differences, notCopied, verdict);
+}

@@ -1,0 +1,132 @@
+using Flotilla.Backup;
+using Flotilla.Backup.Rebuild;
+
+namespace Flotilla.Cli.FromRedis.Following;
+
+/// <summary>What the write counters of the masters say about a period.</summary>
+internal enum WriteActivity
+{
+    /// <summary>The counters are missing, or a snapshot has reset one.</summary>
+    Unknown,
+
+    /// <summary>No client has changed any key.</summary>
+    None,
+
+    /// <summary>A client has changed a key, which may be one that the copy does not cover.</summary>
+    Some,
+}
+
+/// <summary>The change feeds of all masters of a Redis. One caller at a time.</summary>
+internal sealed class SourceFeeds : IDisposable
+{
+    private readonly List<ChangeFeed> _feeds = [];
+    private readonly RedisSource _source;
+
+    // Some servers always report 0 writes. So the counters are trusted only after one has had another value.
+    private bool _countsWrites;
+
+    private SourceFeeds(RedisUrl url, RedisSource source)
+    {
+        Url = url;
+        _source = source;
+    }
+
+    /// <summary>The server that was asked for the masters.</summary>
+    public RedisUrl Url { get; }
+
+    /// <summary>The feed of each master.</summary>
+    public IReadOnlyList<ChangeFeed> Feeds => _feeds;
+
+    /// <summary>The state of each master at the last poll.</summary>
+    public ServerState[] States => [.. _feeds.Select(static feed => feed.State)];
+
+    /// <summary>Whether <c>SWAPDB</c> would be noticed. A Redis Cluster does not have that command.</summary>
+    public bool NoticesSwaps => _source.IsCluster || _feeds[0].State.CountsCommands;
+
+    /// <summary>Finds the masters, and subscribes to their changes.</summary>
+    public static async Task<SourceFeeds> OpenAsync(RedisUrl url, FollowOptions options, CancellationToken stop)
+    {
+        // Give up on a silent server early, because it may have been replaced by another master.
+        var retries = new CopyRetries(options.Shell, options.RedisTimeout) { Stop = stop };
+        var feeds = new SourceFeeds(url, options.NewSource(url, retries));
+        try
+        {
+            await feeds._source.OpenAsync();
+            foreach (var master in feeds._source.Servers)
+            {
+                feeds._feeds.Add(new ChangeFeed(master, feeds._source.Match));
+                await feeds._feeds[^1].OpenAsync(options.RedisTimeout, retries);
+            }
+
+            await feeds.PollAsync();
+            return feeds;
+        }
+        catch
+        {
+            feeds.Dispose();
+            throw;
+        }
+    }
+
+    /// <summary>Returns the keys that have changed since the last poll.</summary>
+    /// <exception cref="CopyException">There was a <see cref="Gap"/>.</exception>
+    public async Task<List<byte[]>> PollAsync()
+    {
+        var changed = await Task.WhenAll(_feeds.Select(static feed => feed.PollAsync()));
+        _countsWrites |= _feeds.Exists(static feed => feed.State.Writes > 0);
+        return [.. changed.SelectMany(static keys => keys)];
+    }
+
+    /// <summary>Throws a <see cref="Gap"/> if slots have moved, possibly to a master that has no feed.</summary>
+    public async Task CheckSlotsAsync()
+    {
+        try
+        {
+            await _source.CheckLayoutAsync();
+        }
+        catch (CopyException problem) when (problem.Kind == FailureKind.Unavailable)
+        {
+            throw Gap.Because(problem.Message);
+        }
+    }
+
+    /// <summary>Whether clients have written between the poll that had these <see cref="States"/> and the last poll.</summary>
+    public WriteActivity WritesSince(ServerState[] earlier)
+    {
+        var masters = earlier.Zip(States, static (then, now) => (IsReset: now.LastSave != then.LastSave, Writes: now.Writes - then.Writes))
+            .ToList();
+        if (masters.Exists(static master => master.Writes > 0))
+        {
+            return WriteActivity.Some;
+        }
+
+        var isUnchanged = masters.TrueForAll(static master => master is { IsReset: false, Writes: 0 });
+        return _countsWrites && isUnchanged ? WriteActivity.None : WriteActivity.Unknown;
+    }
+
+    /// <summary>Throws if a master has restarted since earlier feeds were closed, unless its replica has taken over.</summary>
+    public void ThrowIfRestartedSince(SourceFeeds earlier)
+    {
+        foreach (var then in earlier._feeds)
+        {
+            var now = _feeds.Find(feed => feed.Master.Address == then.Master.Address);
+            if (now is null || now.Master.RunId == then.Master.RunId)
+            {
+                continue;
+            }
+
+            // A Redis that has restarted may have lost keys. Following it would delete their only remaining copies.
+            if (then.State.ReplicationId is not { } history || history != now.State.FormerReplicationId)
+            {
+                throw new CopyException($"Redis at {now.Master.Address} has restarted", FailureKind.Unavailable) { IsRestart = true };
+            }
+        }
+    }
+
+    /// <summary>Closes all connections. The last states remain readable.</summary>
+    public void Dispose()
+    {
+        _feeds.ForEach(static feed => feed.Dispose());
+        _source.Dispose();
+    }
+}

@@ -1,0 +1,17 @@
+namespace Flotilla.Cli.FromRedis;
+
+/// <summary>Takes the keys that a <see cref="Comparison"/> would report, in order to copy them again. Thread-safe.</summary>
+internal interface IRepairs
+{
+    /// <summary>Whether records that only Flotilla has may be deleted from this database.</summary>
+    bool MayDeleteIn(int database);
+
+    /// <summary>Takes a key that differs, or that can't be copied.</summary>
+    void Repair(byte[] key);
+
+    /// <summary>Takes the key of a stream, whether it differs or not.</summary>
+    void NoteStream(int database, byte[] key);
+
+    /// <summary>Waits while too many keys wait for their repair.</summary>
+    Task WaitForCapacityAsync();
+}

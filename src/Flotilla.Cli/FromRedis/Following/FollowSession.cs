@@ -57,11 +57,12 @@ internal sealed class FollowSession
         _tasks.Add(Task.Run(() => ChangeApplier.RunAsync(_session, KeyQueue.Ordinary), CancellationToken.None));
         _tasks.Add(Task.Run(() => ChangeApplier.RunAsync(_session, KeyQueue.Large), CancellationToken.None));
         var line = new LagLine(_session.Options.Shell, _session.Pending, _feeds);
+        var ctrlC = _session.Options.Shell.Stop;
         var hasCaughtUp = false;
         while (true)
         {
             // Read before the poll, so that the last poll has all changes that were made before Ctrl-C.
-            var isLastPoll = _session.Options.Shell.Stop.IsCancellationRequested && comparing.IsCompletedSuccessfully;
+            var isLastPoll = ctrlC.IsCancellationRequested && comparing.IsCompletedSuccessfully;
             var changed = await PollAsync();
             changed.ForEach(_session.Pending.Add);
             line.Count(changed.Count);
@@ -71,7 +72,7 @@ internal sealed class FollowSession
             }
 
             // Until the comparison is complete, it shows its own progress.
-            if (comparing.IsCompletedSuccessfully)
+            if (comparing.IsCompletedSuccessfully && !ctrlC.IsCancellationRequested)
             {
                 var (comparison, endedAtMs) = await comparing;
                 if (!hasCaughtUp && (_session.Pending.FindOldestMs() ?? long.MaxValue) > endedAtMs)

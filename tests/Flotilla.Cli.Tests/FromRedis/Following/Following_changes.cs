@@ -47,8 +47,8 @@ public sealed class Following_changes : CopyTest
     {
         string[] settings = hasResp3 ? [] : ["--rename-command", "HELLO", ""];
         await using var redis = await RealRedis.StartAsync([.. settings, "--notify-keyspace-events", events]);
-        await redis.DoAsync("ACL SETUSER default -client|tracking", "SET flushed 1");
-        await using var follow = new FollowRun(Env, redis.Url, "--quiet-period", "1ms");
+        await redis.DoAsync("ACL SETUSER mover on >pw ~* +@read +info +select +ping &* +psubscribe +config|get", "SET flushed 1");
+        await using var follow = new FollowRun(Env, $"redis://mover:pw@127.0.0.1:{redis.Port}", "--quiet-period", "1ms");
         await follow.SaysAsync("caught up");
         await redis.DoAsync("FLUSHDB");
         await follow.SaysAsync("has run FLUSHDB", "caught up");

@@ -46,7 +46,7 @@ follow() {
     "${flotilla[@]}" copy-redis redis://127.0.0.1:$redis --follow 2> "$work/follow.log" &
     follower=$!
     set +m
-    pids+=($follower)
+    pids+=("$follower")
     wait_for "it catches up" grep -q "caught up" "$work/follow.log"
     wait_for "it shows its lag" grep -q "^following" "$work/follow.log"
 }
@@ -70,7 +70,7 @@ move_keys() {
     python3 tests/soak/from-redis/keys.py fill $redis "$1"
     python3 tests/soak/from-redis/keys.py write $redis "$1" &
     writer=$!
-    pids+=($writer)
+    pids+=("$writer")
     follow
     switch_over $writer
     copy=$(sed -nE 's/^copied .* in ([0-9.]+) s$/\1/p' "$work/follow.log")
@@ -83,7 +83,7 @@ move_keys() {
 start_hangfire() {
     dotnet artifacts/hangfire/hangfire.dll "$1" "$work" "$2" >> "$work/hangfire.log" 2>&1 &
     app=$!
-    pids+=($app)
+    pids+=("$app")
 }
 
 unfinished_jobs() { comm -23 <(sort -u "$work/enqueued") <(sort -u "$work/done") | wc -l; }

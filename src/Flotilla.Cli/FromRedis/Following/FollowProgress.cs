@@ -35,7 +35,7 @@ internal sealed class FollowProgress
     {
         var reason = (differences.Count, notCopied.Count) switch
         {
-            (> 0, _) => "Redis and Flotilla differ",
+            ( > 0, _) => "Redis and Flotilla differ",
             (_, > 0) => "Redis and Flotilla are equal, except for the keys that can't be copied",
             _ => "Redis and Flotilla are equal",
         };

@@ -172,8 +172,8 @@ test("Binary, invisible, very long and markup keys stay text, can be opened, and
 test("A large prefix is neither read nor counted to its end, and a filter finds its one hash", async () => {
     await put(numbered("big/", 50_000));
     await redis("HSET big/49990x a 1");
-    await open();
-    const { searched } = await (await page.waitForResponse(listings)).json();
+    const [listing] = await Promise.all([page.waitForResponse(listings), open()]);
+    const { searched } = await listing.json();
     assert.ok(searched < 2000, `${searched} keys were searched`);
     await row("big/").getByText("1,000+ keys").waitFor();
     await button("big/").click();

@@ -26,17 +26,21 @@ static double Number(string text) => double.Parse(text, CultureInfo.InvariantCul
 async Task RunAsync()
 {
     await fleet.StartAsync();
-    using var db = fleet.Connect("shop");
+    using var db = FlotillaDatabase.Connect(fleet.ConnectionStringOf("shop"));
     using var locks = new Locks(db);
+    using var tracking = new Tracking(fleet, db);
 
     // Loads fail when their client is disposed. A failure is noted before that, since only the first one counts.
-    await journal.WatchAsync(TryAsync(db, locks));
+    await journal.WatchAsync(TryAsync(db, locks, tracking));
 }
 
-async Task TryAsync(FlotillaDatabase db, Locks locks)
+async Task TryAsync(FlotillaDatabase db, Locks locks, Tracking tracking)
 {
     var records = new Records(db, plan);
-    Load[] loads = [records, new Bank(db), await Jobs.ConnectAsync(fleet), new Cache(db, plan), locks, new Watches(db)];
+    Load[] loads =
+    [
+        records, new Bank(db), await Jobs.ConnectAsync(fleet), new Orders(fleet, db), new Cache(db, plan), tracking, locks, new Watches(db),
+    ];
     foreach (var load in loads)
     {
         await load.PrepareAsync();
@@ -60,6 +64,8 @@ async Task TryAsync(FlotillaDatabase db, Locks locks)
         journal.Say($"{load.Name}: {await load.CheckAsync()}; {load.CheckRate(duration)}");
     }
 
+    await fleet.HealedAsync();
+    journal.Say($"replicas: {await Replicas.CompareAsync(fleet)}");
     Verdict.CheckLatency(journal);
     Verdict.CheckElections(journal, fleet);
     Verdict.CheckMemory(journal, faults.Spared, plan);

@@ -3,7 +3,7 @@ namespace Flotilla.LongRun.Cluster;
 /// <summary>A file system of its own for one node, in a file that takes only the space in use.</summary>
 internal sealed class Disk(string folder)
 {
-    private const string Size = "6500MB";
+    private const string Size = "8000MB";
 
     private long _ballastBytes;
 

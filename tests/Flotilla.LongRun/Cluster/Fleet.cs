@@ -5,7 +5,7 @@ using Flotilla.LongRun.Report;
 
 namespace Flotilla.LongRun.Cluster;
 
-/// <summary>Five nodes with TLS and access control, and a sixth one that joins later.</summary>
+/// <summary>Five nodes in three zones, with TLS and access control, and a sixth one that joins later.</summary>
 /// <param name="program">The packaged program.</param>
 /// <param name="work">The folder for disks, certificates and backups.</param>
 /// <param name="results">The folder for the logs.</param>
@@ -15,7 +15,7 @@ internal sealed class Fleet(string program, string work, string results, Journal
     private const int FirstNodes = 5;
 
     public IReadOnlyList<Node> Nodes { get; } = [.. Enumerable.Range(1, FirstNodes + 1)
-        .Select(number => new Node(number, new Disk(Path.Join(work, $"n{number}")), Path.Join(results, $"n{number}.log"), journal))];
+        .Select(number => new Node(number, Path.Join(work, $"n{number}"), Path.Join(results, $"n{number}.log"), journal))];
 
     public IEnumerable<Node> Members => Nodes.Where(static node => node.IsMember);
 
@@ -48,11 +48,10 @@ internal sealed class Fleet(string program, string work, string results, Journal
 
     public string TokenOf(string user) => Path.Join(work, $"{user}.token");
 
-    /// <summary>A client that outlasts every fault, so that each of its writes ends with a certain outcome.</summary>
-    public FlotillaDatabase Connect(string user) =>
-        FlotillaDatabase.Connect($"{Endpoints},ca={Authority},tokenFile={TokenOf(user)},timeout=60s");
+    /// <summary>For a client that outlasts every fault, so that each of its writes ends with a certain outcome.</summary>
+    public string ConnectionStringOf(string user) => $"{Endpoints},ca={Authority},tokenFile={TokenOf(user)},timeout=60s";
 
-    public Scraper NewScraper() => new(Authority, user: $"{Certificates}/admin");
+    public HttpClient NewHttpClient(TimeSpan timeout) => Tls.NewHttpClient(Authority, user: $"{Certificates}/admin", timeout);
 
     public Task<string> AsAdminAsync(params string[] words) => FlotillaAsync([.. words, "--cert", $"{Certificates}/admin.crt"]);
 
@@ -118,7 +117,7 @@ internal sealed class Fleet(string program, string work, string results, Journal
         await node.BeginAsync(
         [
             program, .. node.CommandLine.With(flags), "--resp", node.Resp, "--certs", Path.Join(Certificates, node.Id),
-            "--memory", $"{Plan.NodeMemoryMiB}MiB", "--zone", "main", "--replace-after", "45s",
+            "--memory", $"{Plan.NodeMemoryMiB}MiB", "--zone", node.Zone, "--replace-after", "45s",
         ]);
     }
 

@@ -4,7 +4,7 @@ using Flotilla.LongRun.Report;
 namespace Flotilla.LongRun.Cluster;
 
 /// <summary>The process of one node, through all of its starts.</summary>
-internal sealed class Node(int number, Disk disk, string log, Journal journal)
+internal sealed class Node(int number, string folder, string log, Journal journal)
 {
     private string[] _command = [];
     private volatile LaunchedProcess? _process;
@@ -17,9 +17,14 @@ internal sealed class Node(int number, Disk disk, string log, Journal journal)
 
     public string Resp { get; } = $"127.0.0.1:{7000 + number}";
 
-    public NodeCommand CommandLine => new(Id, Http, Rpc, Path.Join(disk.Folder, "data"));
+    /// <summary>Each zone has two nodes, once the sixth one has joined.</summary>
+    public string Zone { get; } = $"{"abc"[(number - 1) % 3]}";
 
-    public Disk Disk => disk;
+    public NodeCommand CommandLine => new(Id, Http, Rpc, DataFolder);
+
+    public Disk Disk { get; } = new(folder);
+
+    public Clock Clock { get; } = new($"{folder}.clock");
 
     public string Log => log;
 
@@ -29,10 +34,13 @@ internal sealed class Node(int number, Disk disk, string log, Journal journal)
     /// <summary>The memory of its process in RAM; null while it has none.</summary>
     public long? ResidentBytes => _process?.ResidentBytes;
 
+    private string DataFolder => Path.Join(folder, "data");
+
     public async Task BeginAsync(string[] command)
     {
-        await disk.CreateAsync();
-        _command = command;
+        await Disk.CreateAsync();
+        await Clock.SetAsync(TimeSpan.Zero);
+        _command = [.. Clock.Environment, .. command];
         IsMember = true;
         Start();
     }
@@ -50,6 +58,9 @@ internal sealed class Node(int number, Disk disk, string log, Journal journal)
         _process = null;
         await process.KillAsync();
     }
+
+    /// <summary>Deletes all data of the node, which must be down.</summary>
+    public void Wipe() => Directory.Delete(DataFolder, recursive: true);
 
     public Task FreezeAsync() => SignalAsync("STOP");
 

@@ -1,18 +1,11 @@
 using System.Globalization;
-using System.Net.Security;
-using System.Security.Cryptography.X509Certificates;
 
 namespace Flotilla.LongRun.Cluster;
 
 /// <summary>Reads the metrics of a node's memory, as Prometheus would.</summary>
-/// <param name="authority">The file of the cluster's CA.</param>
-/// <param name="user">The files of a user's certificate and key, without their endings.</param>
-internal sealed class Scraper(string authority, string user) : IDisposable
+internal sealed class Scraper(Fleet fleet) : IDisposable
 {
-    private readonly HttpClient _http = new(new SocketsHttpHandler { SslOptions = TlsOf(authority, user) })
-    {
-        Timeout = TimeSpan.FromSeconds(3),
-    };
+    private readonly HttpClient _http = fleet.NewHttpClient(TimeSpan.FromSeconds(3));
 
     public void Dispose() => _http.Dispose();
 
@@ -34,15 +27,4 @@ internal sealed class Scraper(string authority, string user) : IDisposable
             return [];
         }
     }
-
-    private static SslClientAuthenticationOptions TlsOf(string authority, string user) => new()
-    {
-        ClientCertificates = [X509Certificate2.CreateFromPemFile($"{user}.crt", $"{user}.key")],
-        CertificateChainPolicy = new X509ChainPolicy
-        {
-            TrustMode = X509ChainTrustMode.CustomRootTrust,
-            CustomTrustStore = { X509CertificateLoader.LoadCertificateFromFile(authority) },
-            RevocationMode = X509RevocationMode.NoCheck,
-        },
-    };
 }

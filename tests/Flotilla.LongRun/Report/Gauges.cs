@@ -15,7 +15,7 @@ internal sealed class Gauges(Fleet fleet, Journal journal, Node spared)
 
     private async Task RepeatAsync(CancellationToken end)
     {
-        using var scraper = fleet.NewScraper();
+        using var scraper = new Scraper(fleet);
         using var ticks = new PeriodicTimer(TimeSpan.FromSeconds(2));
         while (!end.IsCancellationRequested)
         {

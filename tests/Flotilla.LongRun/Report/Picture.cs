@@ -31,7 +31,7 @@ internal sealed class Picture
             1, "Memory of each node (RSS), MiB", [0, 128, 256, 384, Plan.NodeMemoryMiB], static value => value,
             nodes.Select(node => picture.LineOf(node.Key, node.Select(static one => (one.At, (double)(one.Resident >> 20 ?? 0))), 1)));
         picture.Draw(
-            2, "Disk of each node, GB", [0, 2, 4, 6], static value => value,
+            2, "Disk of each node, GB", [0, 2, 4, 6, 8], static value => value,
             nodes.Select(node => picture.LineOf(node.Key, node.Select(static one => (one.At, one.Disk / 1e9)), 0.5)));
         picture.DrawTime();
         return $"""

@@ -8,7 +8,7 @@ namespace Flotilla.LongRun.Report;
 internal static partial class Verdict
 {
     /// <summary>A freeze lasts up to 9 s, and the client gives a frozen node 6 s.</summary>
-    private static readonly TimeSpan EffectOfFault = TimeSpan.FromSeconds(15);
+    public static readonly TimeSpan EffectOfFault = TimeSpan.FromSeconds(15);
 
     public static void CheckLatency(Journal journal)
     {

@@ -33,6 +33,11 @@ internal static class MemoryScenarios
             Setup = Setup.Fresh("--memory 512MiB"),
             Options = "--nodes 1 --clients 50 --records 2000000 --value-bytes 1024 --rounds 1",
         },
+        new("largest-node", "one node takes ten times its memory, is killed, and reads all records back; 45 GB of disk", KillAsync)
+        {
+            Setup = Setup.Fresh("--memory 2GiB"),
+            Options = "--nodes 1 --clients 50 --records 20000000 --value-bytes 1024 --rounds 1",
+        },
         new("large-cluster", "a new replica, a backup and a new shard under clients, then a restore; 25 GB of disk", LargeClusterAsync)
         {
             Setup = Setup.Fresh("--memory 256MiB"),
@@ -183,6 +188,20 @@ internal static class MemoryScenarios
 
         await trial.TimeAsync("delete", () => trial.SendAllAsync(writes with { Template = $"DEL {Key}" }));
         await trial.TimeAsync("rest", () => Task.Delay(6 * trial.Duration));
+    }
+
+    /// <summary>The kill follows the last write at once, so that it interrupts checkpoints and compactions.</summary>
+    private static async Task KillAsync(Trial trial)
+    {
+        var node = trial.Nodes.Servers[0];
+        await trial.TimeAsync("load", () => trial.SendAllAsync(Writes(trial, trial.RandomValue) with { IsScattered = true }));
+        node.Process.Dispose();
+        await trial.TimeAsync("restart", () =>
+        {
+            node.StartAgain();
+            return trial.Nodes.UntilServingAsync();
+        });
+        await trial.TimeAsync("read back", () => ReadBackAsync(trial, trial.Nodes));
     }
 
     private static async Task LargeClusterAsync(Trial trial)

@@ -85,7 +85,7 @@ public sealed class Reading
         IsPaused: false,
         new(Version: 1, []),
         Replicas: [],
-        new(Now, Total: null!, new Dictionary<string, SamplePart>(StringComparer.Ordinal)),
+        new(Now, Total: null!, new Dictionary<string, SamplePart>(StringComparer.Ordinal), NodesInTotal: nodes.Length),
         new(
             From: 980_000,
             Step: 10_000,

@@ -30,8 +30,6 @@ export interface Lock {
 /** The records of one lock, by the last part of their keys. */
 type Parts = Map<string, Item>;
 
-/** PREFIX{TAG}NAME/PART, where the name is percent-encoded. */
-const lockKey = /^(?<folder>.*\{.+\}(?<name>[^{}/]*)\/)(?<part>[^/]+)$/s;
 const leasePart = /^(lock|writer|seat-\d+|reader-\w+)$/;
 const ticketPart = /^wait-(?<claim>l|s|rw|rr)-(?<id>\w+)$/;
 
@@ -41,13 +39,25 @@ const kinds: [string, RegExp][] = [
     ["Reader-writer lock", /^(writer$|reader-|wait-r)/],
 ];
 
+/** Splits PREFIX{TAG}NAME/PART, where the name is percent-encoded. A regular expression would take quadratic time for some keys. */
+function parseLockKey(key: string): { folder: string; name: string; part: string } | undefined {
+    const folder = key.slice(0, key.lastIndexOf("/") + 1);
+    const part = key.slice(folder.length);
+    const tagStart = folder.indexOf("{");
+    const tagEnd = folder.lastIndexOf("}");
+    const name = folder.slice(tagEnd + 1, -1);
+    const hasTag = tagStart >= 0 && tagEnd > tagStart + 1;
+    return hasTag && part !== "" && !/[{/]/.test(name) ? { folder, name, part } : undefined;
+}
+
 /** The locks that have a holder or a waiter. Other records, such as the fence that a crashed holder left, are ignored. */
 export function locksOf(records: Item[]): Lock[] {
     const folders = new Map<string, { name: string; parts: Parts }>();
     for (const record of records) {
-        const { folder, name, part } = lockKey.exec(record.key ?? "")?.groups ?? {};
-        if (folder && part) {
-            const found = folders.get(folder) ?? { name: decoded(name ?? ""), parts: new Map() };
+        const key = parseLockKey(record.key ?? "");
+        if (key) {
+            const { folder, name, part } = key;
+            const found = folders.get(folder) ?? { name: decoded(name), parts: new Map() };
             folders.set(folder, found);
             found.parts.set(part, record);
         }

@@ -64,6 +64,9 @@ internal sealed class BulkPuts(
     /// <summary>Called for each record that is left out because it has expired.</summary>
     public Action<OutgoingRecord>? LeftOut { get; init; }
 
+    /// <summary>Called for each put whose outcome is unknown, before it is retried.</summary>
+    public Action<OutgoingRecord>? InDoubt { get; init; }
+
     /// <summary>Whether no key is added twice. If so, the workers share one queue, so that records arrive roughly in order.</summary>
     public bool HasDistinctKeys { get; init; }
 
@@ -187,6 +190,11 @@ internal sealed class BulkPuts(
             }
 
             var (outcome, _, _, error) = results[i];
+            if (outcome == CallOutcome.Unknown)
+            {
+                InDoubt?.Invoke(batch[i]);
+            }
+
             if (outcome == CallOutcome.Ok)
             {
                 stored++;

@@ -1,4 +1,3 @@
-using System.Collections.Concurrent;
 using Flotilla.Backup;
 using Flotilla.Backup.Rebuild;
 using Flotilla.Backup.Transport;
@@ -23,19 +22,16 @@ internal sealed class KeyWriter(RedisSource source, KeyReader reader, FlotillaCl
     private long _stored;
 
     /// <summary>
-    /// Whether the keys may be written again with other values. A write with an unknown outcome could overwrite such a newer value. So a
-    /// call that had such a write returns only after the nodes' timeout for it has passed.
+    /// Called, on any thread, with the record key of each write that was sent again because it got no answer. The earlier attempt may
+    /// still take effect, and overwrite a newer value.
     /// </summary>
-    public bool WaitsForLateWrites { get; init; }
+    public Action<byte[]>? OnInDoubt { get; init; }
 
     /// <summary>Called with the record key of each value that is not stored because it has expired meanwhile.</summary>
     public Action<byte[]>? OnExpired { get; init; }
 
     /// <summary>The number of keys that were stored.</summary>
     public long Stored => Interlocked.Read(ref _stored);
-
-    /// <summary>The number of writes whose outcome was unknown, and which were therefore sent again.</summary>
-    public long UnknownOutcomes { get; private set; }
 
     /// <summary>The text for a record that Flotilla refuses to store.</summary>
     public static string Describe(byte[] key, CallError error) => $"Flotilla refuses {Findings.Show(key)}: {error.Message} ({error.Code})";
@@ -52,6 +48,7 @@ internal sealed class KeyWriter(RedisSource source, KeyReader reader, FlotillaCl
             new ClientTransport(client), Workers, round.Budget, (record, error) => round.Continues(record.Key, error), halt)
         {
             LeftOut = record => OnExpired?.Invoke(record.Key),
+            InDoubt = record => OnInDoubt?.Invoke(record.Key),
         };
         puts.Start();
         try
@@ -75,7 +72,6 @@ internal sealed class KeyWriter(RedisSource source, KeyReader reader, FlotillaCl
         {
             await puts.CompleteAsync();
             Interlocked.Add(ref _stored, puts.Stored);
-            await CountUnknownOutcomesAsync(round.Budget.Repeated);
         }
 
         retries.Stop.ThrowIfCancellationRequested();
@@ -83,48 +79,47 @@ internal sealed class KeyWriter(RedisSource source, KeyReader reader, FlotillaCl
         {
             throw new CopyException(failure.Message, failure.Kind);
         }
-
-        // A late write may have created a partial key again after its collection was complete.
-        if (WaitsForLateWrites && round.Budget.Repeated > 0)
-        {
-            await DeleteAsync(round.PartialKeys.Values);
-        }
     }
 
     /// <summary>Deletes records, and returns how many of them existed.</summary>
     public async Task<int> DeleteAsync(IEnumerable<byte[]> recordKeys)
     {
         var deleted = 0;
-        var unknownOutcomes = 0;
-        try
+        foreach (var keys in recordKeys.Chunk(DeletesPerBatch))
         {
-            foreach (var commands in recordKeys.Select(static key => BatchCommand.Delete(key)).Chunk(DeletesPerBatch))
+            var commands = Array.ConvertAll(keys, static key => BatchCommand.Delete(key));
+            var results = await retries.BatchAsync(async () =>
             {
-                var results = await retries.BatchAsync(async () =>
+                // The request is not cancelled, because its outcome would then be unknown.
+                var attempt = await client.BatchAsync(commands, cancel: CancellationToken.None);
+                foreach (var key in keys.Where((_, index) => attempt[index].Outcome == CallOutcome.Unknown))
                 {
-                    // The request is not cancelled, because its outcome would then be unknown.
-                    var attempt = await client.BatchAsync(commands, cancel: CancellationToken.None);
-                    unknownOutcomes += attempt.Count(static result => result.Outcome == CallOutcome.Unknown);
-                    return attempt;
-                });
-                deleted += results.Count(static result => result.Outcome == CallOutcome.Ok);
-            }
-        }
-        finally
-        {
-            await CountUnknownOutcomesAsync(unknownOutcomes);
+                    OnInDoubt?.Invoke(key);
+                }
+
+                return attempt;
+            });
+            deleted += results.Count(static result => result.Outcome == CallOutcome.Ok);
         }
 
         return deleted;
     }
 
-    private async Task CountUnknownOutcomesAsync(long count)
+    private async ValueTask<GetResult> SendAsync(
+        ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> commands, string? version, CancellationToken cancel)
     {
-        UnknownOutcomes += count;
-        if (WaitsForLateWrites && count > 0)
+        var started = retries.Time.GetTimestamp();
+        var result = await client.SendRedisAsync(key, commands, version, cancel);
+
+        // The client repeats such a request by itself, so only the duration shows that an attempt has timed out. A write that requires a
+        // version can't take effect late.
+        var hasTimedOut = retries.Time.GetElapsedTime(started) >= client.Options.ReadAttemptTimeout;
+        if (version is null && (hasTimedOut || result.Outcome is CallOutcome.Unknown or CallOutcome.Unavailable))
         {
-            await Task.Delay(client.Options.WriteAttemptTimeout, retries.Time, CancellationToken.None);
+            OnInDoubt?.Invoke(key.ToArray());
         }
+
+        return result;
     }
 
     private Task BuildCollectionsAsync(RedisLink master, IEnumerable<SourceKey> keys, Round round)
@@ -145,26 +140,12 @@ internal sealed class KeyWriter(RedisSource source, KeyReader reader, FlotillaCl
             {
                 await round.Halt.CancelAsync();
             }
-
-            ValueTask<GetResult> SendAsync(
-                ReadOnlyMemory<byte> written, ReadOnlyMemory<byte> body, string? version, CancellationToken cancel)
-            {
-                if (!written.Span.SequenceEqual(target))
-                {
-                    round.PartialKeys[target] = written.ToArray();
-                }
-
-                return client.SendRedisAsync(written, body, version, cancel);
-            }
         }
     }
 
     // What the workers of one call of WriteAsync share.
     private sealed record Round(RetryBudget Budget, Func<byte[], CallError, bool> Skips, CancellationTokenSource Halt)
     {
-        // For each large collection, the temporary key under which it was built.
-        public ConcurrentDictionary<byte[], byte[]> PartialKeys { get; } = new(ReferenceEqualityComparer.Instance);
-
         // Handles the final result of a key's write. Returns false if the round must stop.
         public bool Continues(byte[] key, CallError? error)
         {

@@ -38,7 +38,7 @@ internal sealed class ChangeApplier
         _reader = session.Options.ReaderOf(source);
         _writer = new KeyWriter(source, _reader, session.Options.Client, session.Retries)
         {
-            WaitsForLateWrites = true,
+            OnInDoubt = session.Progress.AddInDoubt,
             OnExpired = _toDelete.Enqueue,
         };
     }
@@ -84,7 +84,6 @@ internal sealed class ChangeApplier
         _toDelete.Clear();
         _large.Clear();
         var storedBefore = _writer.Stored;
-        var unknownBefore = _writer.UnknownOutcomes;
         await _writer.WriteAsync(ReadAsync(keys), DeletesRefused);
         var deleted = await _writer.DeleteAsync(_toDelete);
         _session.Progress.Count(_writer.Stored - storedBefore, deleted);
@@ -93,11 +92,6 @@ internal sealed class ChangeApplier
             if (_large.Contains(Encoding.Latin1.GetString(key)))
             {
                 _session.Pending.Return(key, KeyQueue.Large);
-            }
-            else if (_writer.UnknownOutcomes > unknownBefore)
-            {
-                // The first attempt of a write may have taken effect after a later write.
-                _session.Pending.Return(key, _queue);
             }
             else
             {

@@ -1,8 +1,14 @@
+using System.Collections.Concurrent;
+using System.Text;
+using Flotilla.Redis;
+
 namespace Flotilla.Cli.FromRedis.Following;
 
 /// <summary>What <c>copy-redis --follow</c> keeps from one <see cref="FollowSession"/> to the next. Thread-safe.</summary>
 internal sealed class FollowProgress
 {
+    // Keys of Redis as Latin-1 strings, which compare by content.
+    private readonly ConcurrentDictionary<string, bool> _inDoubt = new(StringComparer.Ordinal);
     private long _copied;
     private long _deleted;
     private volatile bool _hasCaughtUp;
@@ -26,6 +32,13 @@ internal sealed class FollowProgress
         Interlocked.Add(ref _copied, copied);
         Interlocked.Add(ref _deleted, deleted);
     }
+
+    /// <summary>Notes a record that a late attempt of a write may still change.</summary>
+    public void AddInDoubt(byte[] recordKey) =>
+        _inDoubt[Encoding.Latin1.GetString(recordKey.AsSpan(RedisDatabase.PrefixLength(recordKey)))] = true;
+
+    /// <summary>Returns and forgets the keys of Redis whose records are in doubt.</summary>
+    public List<byte[]> TakeInDoubt() => [.. _inDoubt.Keys.Where(key => _inDoubt.TryRemove(key, out _)).Select(Encoding.Latin1.GetBytes)];
 
     /// <summary>The report if the final check could not tell whether both sides are equal.</summary>
     public CopyReport Inconclusive(string reason) => ReportOf([], [], new SwitchVerdict(Safe: false, Conclusive: false, reason));

@@ -10,6 +10,7 @@ namespace Flotilla.Cli.FromRedis.Following;
 /// <item>The comparison finds every key of the second kind that differs. It writes nothing, but adds the key to the pending changes.</item>
 /// <item>A worker takes a key before it reads it. So after any change that it may have read only in part, the key is copied again.</item>
 /// <item>Only one worker has a key at a time, and no write is under way when it lets go. So no older value replaces a newer one.</item>
+/// <item>The exception is an attempt that got no answer. The final check copies its key again, once no node can apply it any more.</item>
 /// <item>Therefore both sides are equal if the comparison is complete, no key is pending, and Redis has had no write since the last key
 /// was added. The exception is the consumer groups of streams, which the final check compares.</item>
 /// </list>
@@ -19,25 +20,28 @@ internal sealed class FollowSession
     private const int PollsPerSlotCheck = 20;
     private readonly SessionState _session;
     private readonly SourceFeeds _feeds;
+    private readonly TargetCheck _target;
 
     // All background tasks. If one fails, the session ends.
     private readonly List<Task> _tasks = [];
     private long _polls;
 
-    private FollowSession(SessionState session, SourceFeeds feeds)
+    private FollowSession(SessionState session, SourceFeeds feeds, TargetCheck target)
     {
         _session = session;
         _feeds = feeds;
+        _target = target;
     }
 
     private CopyRetries Retries => _session.Retries;
 
     /// <summary>Follows until Ctrl-C, and returns the verdict. When it returns or throws, no write to Flotilla is under way.</summary>
     /// <exception cref="CopyException">There was a gap, or a failure that ends the command.</exception>
-    public static async Task<CopyReport> RunAsync(SourceFeeds feeds, FollowOptions options, FollowProgress progress, CancellationToken stop)
+    public static async Task<CopyReport> RunAsync(
+        SourceFeeds feeds, TargetCheck target, FollowOptions options, FollowProgress progress, CancellationToken stop)
     {
         using var end = CancellationTokenSource.CreateLinkedTokenSource(stop);
-        var session = new FollowSession(new SessionState(feeds.Url, options, progress, options.RetriesUntil(end.Token)), feeds);
+        var session = new FollowSession(new SessionState(feeds.Url, options, progress, options.RetriesUntil(end.Token)), feeds, target);
         try
         {
             return await session.FinishAsync(await session.FollowAsync());
@@ -146,13 +150,14 @@ internal sealed class FollowSession
         {
             using var source = _session.NewSource();
             await source.OpenAsync();
-            if (await FindWriteAsync(new WriteDetector(_session, _feeds, source)) is { } write)
+            if ((await FindObstacleAsync(new WriteDetector(_session, _feeds, source)) ?? await _target.FindAsyncShardAsync()) is { } reason)
             {
-                return _session.Progress.Inconclusive(write);
+                return _session.Progress.Inconclusive(reason);
             }
 
             var notCopied = new Findings();
             await source.CountAsync(notCopied);
+            await _target.ReportEvictionsAsync(source, notCopied);
             _session.Notes.ReportTo(comparison.Differences, notCopied);
             return _session.Progress.Conclusive(comparison.Differences.All, notCopied.All);
         }
@@ -162,8 +167,8 @@ internal sealed class FollowSession
         }
     }
 
-    // Watches Redis while the last changes are applied. Returns the evidence of a write; null if Redis was quiet.
-    private async Task<string?> FindWriteAsync(WriteDetector detector)
+    // Watches Redis while the last changes are applied. Returns why both sides may differ; null if they don't.
+    private async Task<string?> FindObstacleAsync(WriteDetector detector)
     {
         var finishing = Task.Run(ApplyLastChangesAsync, CancellationToken.None);
         _tasks.Add(finishing);
@@ -180,11 +185,11 @@ internal sealed class FollowSession
         while (!isLastPoll);
 
         await _feeds.CheckSlotsAsync();
-        return await finishing is [_, ..] streams ? WriteDetector.Written(streams) : await detector.FindDeletionAsync();
+        return await finishing ?? await detector.FindDeletionAsync();
     }
 
-    // Returns the streams whose consumer groups differ again after they were repaired.
-    private async Task<List<byte[]>> ApplyLastChangesAsync()
+    // Returns why that has failed, or null.
+    private async Task<string?> ApplyLastChangesAsync()
     {
         var quietPeriod = Task.Delay(_session.Options.QuietPeriod, Retries.Time, Retries.Stop);
         using var source = _session.NewSource();
@@ -192,8 +197,20 @@ internal sealed class FollowSession
         await DrainAsync();
         (await GroupComparison.FindDifferingAsync(_session, source)).ForEach(_session.Pending.Add);
         await DrainAsync();
+        while (_session.Progress.TakeInDoubt() is [_, ..] keys)
+        {
+            if (await _target.FindHungNodeAsync() is { } hungNode)
+            {
+                return hungNode;
+            }
+
+            keys.ForEach(_session.Pending.Add);
+            await DrainAsync();
+        }
+
+        // If consumer groups differ again after they were repaired, a consumer is still at work.
         await quietPeriod;
-        return await GroupComparison.FindDifferingAsync(_session, source);
+        return await GroupComparison.FindDifferingAsync(_session, source) is [_, ..] streams ? WriteDetector.Written(streams) : null;
     }
 
     private async Task DrainAsync()

@@ -40,7 +40,8 @@ internal sealed class Follower(RedisUrl url, FollowOptions options)
                 interrupt.Cancel();
             }
         });
-        await CheckBothSidesAsync(retries);
+        var target = new TargetCheck(options.Client, retries);
+        await CheckBothSidesAsync(target, retries);
         var gapsAfterCtrlC = 0;
         while (true)
         {
@@ -52,7 +53,7 @@ internal sealed class Follower(RedisUrl url, FollowOptions options)
                 }
 
                 using var feeds = await ReconnectAsync(retries);
-                return await FollowSession.RunAsync(feeds, options, _progress, retries.Stop);
+                return await FollowSession.RunAsync(feeds, target, options, _progress, retries.Stop);
             }
             catch (CopyException gap) when (gap.IsRecoverable)
             {
@@ -70,8 +71,14 @@ internal sealed class Follower(RedisUrl url, FollowOptions options)
     }
 
     // Refuses before anything is written.
-    private async Task CheckBothSidesAsync(CopyRetries retries)
+    private async Task CheckBothSidesAsync(TargetCheck target, CopyRetries retries)
     {
+        if (await target.FindAsyncShardAsync() is { } asyncShard)
+        {
+            throw new CopyException($"{asyncShard}. Nothing was written. Switch to the mode raft until the migration is over");
+        }
+
+        await target.BeginAsync();
         using (_lastFeeds = await SourceFeeds.OpenAsync(url, options, retries.Stop))
         {
             if (!_lastFeeds.NoticesSwaps)
@@ -99,7 +106,7 @@ internal sealed class Follower(RedisUrl url, FollowOptions options)
         using var source = options.NewSource(_lastFeeds!.Url, retries);
         await source.OpenAsync();
         var reader = options.ReaderOf(source);
-        var writer = new KeyWriter(source, reader, options.Client, retries) { WaitsForLateWrites = true };
+        var writer = new KeyWriter(source, reader, options.Client, retries) { OnInDoubt = _progress.AddInDoubt };
         var total = source.Match is [(byte)'*'] ? await source.CountAsync() : 0;
         var keysRead = 0L;
         var started = retries.Time.GetTimestamp();

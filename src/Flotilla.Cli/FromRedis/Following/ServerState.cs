@@ -7,7 +7,8 @@ namespace Flotilla.Cli.FromRedis.Following;
 /// <param name="Replication">The section <c>replication</c>.</param>
 /// <param name="Persistence">The section <c>persistence</c>.</param>
 /// <param name="CommandStats">The section <c>commandstats</c>.</param>
-internal sealed record ServerState(RespReply Replication, RespReply Persistence, RespReply CommandStats)
+/// <param name="Stats">The section <c>stats</c>.</param>
+internal sealed record ServerState(RespReply Replication, RespReply Persistence, RespReply CommandStats, RespReply Stats)
 {
     /// <summary>Commands that change keys without naming them.</summary>
     private static readonly string[] DatabaseCommands = ["swapdb", "flushdb", "flushall"];
@@ -32,7 +33,11 @@ internal sealed record ServerState(RespReply Replication, RespReply Persistence,
 
     /// <summary>Asks a server.</summary>
     public static async Task<ServerState> ReadAsync(Func<string, Task<RespReply>> call) =>
-        new(await call("INFO replication"), await call("INFO persistence"), await call("INFO commandstats"));
+        new(await call("INFO replication"), await call("INFO persistence"), await call("INFO commandstats"), await call("INFO stats"));
+
+    /// <summary>The number of keys that a server has expired or evicted, by its <see cref="Stats"/>.</summary>
+    public static long RemovalsIn(RespReply? stats) =>
+        NumberOf(RedisLink.Field(stats, "expired_keys")) + NumberOf(RedisLink.Field(stats, "evicted_keys"));
 
     /// <summary>Says what has happened since an earlier state that may have changed keys without a report; null if nothing has.</summary>
     public string? GapSince(ServerState earlier)

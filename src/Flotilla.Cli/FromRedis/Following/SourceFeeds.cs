@@ -104,23 +104,20 @@ internal sealed class SourceFeeds : IDisposable
         return _countsWrites && isUnchanged ? WriteActivity.None : WriteActivity.Unknown;
     }
 
-    /// <summary>Throws if a master has restarted since earlier feeds were closed, unless its replica has taken over.</summary>
+    /// <summary>
+    /// Throws unless each earlier master still runs, or its replica has taken over. A master that has restarted may have lost keys, and
+    /// following it would delete their only remaining copies. It may have a new address.
+    /// </summary>
     public void ThrowIfRestartedSince(SourceFeeds earlier)
     {
-        foreach (var then in earlier._feeds)
+        foreach (var then in earlier._feeds.Where(then => !_feeds.Exists(now => Continues(now, then))))
         {
-            var now = _feeds.Find(feed => feed.Master.Address == then.Master.Address);
-            if (now is null || now.Master.RunId == then.Master.RunId)
-            {
-                continue;
-            }
-
-            // A Redis that has restarted may have lost keys. Following it would delete their only remaining copies.
-            if (then.State.ReplicationId is not { } history || history != now.State.FormerReplicationId)
-            {
-                throw new CopyException($"Redis at {now.Master.Address} has restarted", FailureKind.Unavailable) { IsRestart = true };
-            }
+            var what = _feeds.Exists(now => now.Master.Address == then.Master.Address) ? "has restarted" : "has restarted or was removed";
+            throw new CopyException($"Redis at {then.Master.Address} {what}", FailureKind.Unavailable) { IsRestart = true };
         }
+
+        static bool Continues(ChangeFeed now, ChangeFeed then) =>
+            now.Master.RunId == then.Master.RunId || (then.State.ReplicationId is { } history && history == now.State.FormerReplicationId);
     }
 
     /// <summary>Closes all connections. The last states remain readable.</summary>

@@ -18,6 +18,7 @@ internal sealed class WriteDetector(SessionState session, SourceFeeds feeds, Red
 
     // The record keys of the reported keys that Redis does not have. They have expired, were deleted, or never existed in that database.
     private readonly List<byte[]> _absent = [];
+    private long _reportedCount;
 
     /// <summary>Examines the keys of a poll. Returns the evidence of a write; null if there is none.</summary>
     public async Task<string?> FindWriteAsync(List<byte[]> reported)
@@ -42,8 +43,8 @@ internal sealed class WriteDetector(SessionState session, SourceFeeds feeds, Red
             return Written(present);
         }
 
-        // The counters also reveal writes that leave no trace, such as a job that is pushed and popped. But they count all keys.
-        return activity == WriteActivity.Some && await CoversAllKeysAsync() ? Written([.. reported]) : null;
+        _reportedCount += reported.Count;
+        return activity == WriteActivity.Some && await ConcernsCopiedKeysAsync() ? Written([.. reported]) : null;
     }
 
     /// <summary>
@@ -79,7 +80,21 @@ internal sealed class WriteDetector(SessionState session, SourceFeeds feeds, Red
         return $"Redis is still being written{(keys.Count > 0 ? $", for example {string.Join(' ', examples)}" : "")}";
     }
 
-    private async Task<bool> CoversAllKeysAsync() =>
-        source.Match is [(byte)'*'] && (source.IsCluster || session.Url.IsWhole)
-        && (await source.NonEmptyDatabasesAsync()).IsSubsetOf(source.Databases);
+    // The counters also reveal writes that leave no key behind, such as a job that is pushed and popped. But they count all keys.
+    private async Task<bool> ConcernsCopiedKeysAsync()
+    {
+        if (!(await source.NonEmptyDatabasesAsync()).IsSubsetOf(source.Databases))
+        {
+            return false; // The writes may belong to another database.
+        }
+
+        // Only matching keys are reported. Apart from a write, the cause of a report can only be an expiry or an eviction.
+        var removals = -_statesAtStart.Sum(static state => ServerState.RemovalsIn(state.Stats));
+        foreach (var server in source.Servers)
+        {
+            removals += ServerState.RemovalsIn(await server.CallOneOptionalAsync("INFO stats"));
+        }
+
+        return source.Match is [(byte)'*'] || _reportedCount > removals;
+    }
 }

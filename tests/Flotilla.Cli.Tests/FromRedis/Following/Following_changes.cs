@@ -1,4 +1,4 @@
-using System.Collections.Concurrent;
+using System.Threading.Channels;
 using Flotilla.Cli.Tests.Fakes;
 
 namespace Flotilla.Cli.Tests.FromRedis.Following;
@@ -106,6 +106,24 @@ public sealed class Following_changes : CopyTest
     }
 
     [Fact, Slow]
+    public async Task A_master_of_a_Redis_Cluster_that_comes_back_empty_at_another_address_ends_the_command()
+    {
+        string[] settings = ["--cluster-enabled", "yes", "--cluster-port", "PORT"];
+        await using var before = await RealRedis.StartAsync(settings);
+        await using var after = await RealRedis.StartAsync(settings);
+        await Task.WhenAll(before.DoAsync("CLUSTER ADDSLOTSRANGE 0 16383"), after.DoAsync("CLUSTER ADDSLOTSRANGE 0 16383"));
+        await Connecting.UntilServingAsync(before, after);
+        await before.DoAsync("SET a 1");
+        await using var relay = new Relay(before);
+        await using var follow = new FollowRun(Env, relay.Url);
+        await follow.SaysAsync("caught up");
+        relay.To = after;
+        await before.DoAsync("CLIENT KILL TYPE normal");
+        Says("has restarted or was removed", await follow.EndsAsync(5));
+        Assert.Equal("1\n", (await FlotillaAsync("get a")).Out);
+    }
+
+    [Fact, Slow]
     public async Task After_a_failover_the_new_master_is_followed()
     {
         await Redis.DoAsync("CONFIG SET repl-diskless-sync-delay 0");
@@ -122,27 +140,30 @@ public sealed class Following_changes : CopyTest
         Assert.Equal("2\n", (await FlotillaAsync("get a")).Out);
     }
 
-    [Fact, Slow]
-    public async Task A_key_whose_write_had_an_unknown_outcome_is_written_again_after_the_timeout_of_that_write()
+    [Fact]
+    public async Task A_late_effect_of_a_write_with_an_unknown_outcome_is_repaired_in_the_final_check()
     {
         await using var follow = new FollowRun(Env, Redis.Url, "--quiet-period", "1ms");
         await follow.SaysAsync("caught up");
-        var writes = new ConcurrentQueue<TimeSpan>();
-        Cluster[0].Script = seen =>
+        var puts = Channel.CreateUnbounded<string>();
+        var isFirst = 1;
+        Cluster[0].Script = seen => seen.Method is "PUT" && puts.Writer.TryWrite(seen.Key) && Interlocked.Exchange(ref isFirst, 0) == 1
+            ? new Twist.Break(Apply: false)
+            : null;
+
+        // The worker takes the second key only after its retry of the first has succeeded.
+        foreach (var key in (string[])["a", "b"])
         {
-            if (seen.Method is "PUT")
-            {
-                writes.Enqueue(Clock.Elapsed);
-            }
+            await Redis.DoAsync($"SET {key} new");
+            await puts.Reader.ReadAllAsync(TestContext.Current.CancellationToken)
+                .FirstAsync(put => put == key, TestContext.Current.CancellationToken);
+        }
 
-            return seen.Method is "PUT" && writes.Count == 1 ? new Twist.Break(Apply: false) : null;
-        };
-        await Redis.DoAsync("SET a 1");
+        Assert.Equal("new\n", (await FlotillaAsync("get a")).Out);
+
+        await FlotillaAsync("put a old"); // This stands for the attempt whose connection broke.
         await follow.FinishAsync(0);
-
-        // The attempt that broke, its retry, and the write that would replace a late effect of the first.
-        Assert.Equal(3, writes.Count);
-        Assert.True(writes.Last() - writes.First() >= TimeSpan.FromSeconds(6));
+        Assert.Equal("new\n", (await FlotillaAsync("get a")).Out);
     }
 
     [Fact, Slow]

@@ -23,6 +23,7 @@ public sealed class The_verdict : CopyTest
     [InlineData("*", "SWAPDB 0 1", 12)]
     [InlineData("app:*", "EXPIRE app:a 1000", 12)]
     [InlineData("app:*", "DEL app:a", 12)]
+    [InlineData("app:*", "MULTI,RPUSH app:jobs 1,LPOP app:jobs,EXEC", 12)]
     [InlineData("app:*", "SET other 1", 0)]
     public async Task A_write_during_the_final_check_counts_unless_its_key_is_not_copied(string match, string commands, int exit)
     {
@@ -52,6 +53,30 @@ public sealed class The_verdict : CopyTest
         await Redis.LuaAsync("for i = 1, 100 do r('SELECT', 0) r('SET', i, 1, 'PX', 20 * i) r('SELECT', 1) r('SET', i, 1) end");
         Assert.True((await follow.FinishAsync(0)).Verdict!.Safe);
         Assert.Equal("1\n", (await FlotillaAsync("get {redis:1}1")).Out);
+    }
+
+    [Fact]
+    public async Task Keys_that_a_quota_has_evicted_count_as_not_copied()
+    {
+        Assert.Equal(0, (await FlotillaAsync("quota set cache: 1MiB --evict")).Exit);
+        await Redis.LuaAsync("for i = 1, 300 do r('SET', 'cache:' .. i, string.rep('v', 10000)) end");
+        await using var follow = new FollowRun(Env, Redis.Url, "--quiet-period", "1ms");
+        await follow.SaysAsync("caught up");
+        var finding = Assert.Single((await follow.FinishAsync(8)).NotCopied);
+        Assert.Equal(("evicted by the quota of this prefix", "cache:"), (finding.Reason, Assert.Single(finding.Examples)));
+    }
+
+    [Fact]
+    public async Task A_shard_in_the_mode_async_is_not_safe_and_is_refused_at_the_start()
+    {
+        await Redis.DoAsync("SET a 1");
+        await using var follow = new FollowRun(Env, Redis.Url, "--quiet-period", "1ms");
+        await follow.SaysAsync("caught up");
+        Assert.Equal(0, (await FlotillaAsync("mode async")).Exit);
+        Assert.Contains("mode async", (await follow.FinishAsync(12)).Verdict!.Reason, StringComparison.Ordinal);
+
+        await using var refused = new FollowRun(Env, Redis.Url, "--force", "--delete-extra");
+        Says("can lose acknowledged writes. Nothing was written", await refused.EndsAsync(1));
     }
 
     [Fact]

@@ -1,0 +1,76 @@
+using System.Text;
+using Flotilla.Client;
+using Flotilla.Contracts;
+using Flotilla.Contracts.Http;
+using Flotilla.Redis;
+
+namespace Flotilla.Cli.FromRedis.Following;
+
+/// <summary>
+/// Looks for reasons why Flotilla may not hold what it has acknowledged. The verdict depends on that, because a key is not read back after
+/// it was copied.
+/// </summary>
+/// <param name="client">Flotilla.</param>
+/// <param name="retries">Decides how long to retry.</param>
+internal sealed class TargetCheck(FlotillaClient client, CopyRetries retries)
+{
+    private IReadOnlyList<QuotaDocument> _quotasAtStart = [];
+
+    /// <summary>Notes how much the quotas have evicted so far. Call it before the first write.</summary>
+    public async Task BeginAsync() => _quotasAtStart = await ReadQuotasAsync();
+
+    /// <summary>Names a shard that can lose acknowledged writes; null if there is none.</summary>
+    public async Task<string?> FindAsyncShardAsync() =>
+        (await ReadStatusAsync()).Shards.FirstOrDefault(static shard => shard.Mode is "async") is { } shard
+            ? $"shard {shard.Id} of Flotilla is in the mode async, which can lose acknowledged writes"
+            : null;
+
+    /// <summary>Names a node that neither answers nor has stopped, and so may still apply an old write; null if there is none.</summary>
+    public async Task<string?> FindHungNodeAsync()
+    {
+        foreach (var node in (await ReadStatusAsync()).Nodes.Where(static node => !node.Alive))
+        {
+            if (!HostPort.TryParse(node.Http, out var address, out _))
+            {
+                continue;
+            }
+
+            var options = client.Options with { Endpoints = [address], DirectRouting = false, Timeout = client.Options.ReadAttemptTimeout };
+            using var direct = new FlotillaClient(options);
+            if (await direct.StatusAsync(retries.Stop) is { Error.Code: "timeout" })
+            {
+                return $"node {node.Id} of Flotilla hangs, and may still apply an old write. Restart or remove it";
+            }
+        }
+
+        return null;
+    }
+
+    /// <summary>Counts the records that quotas have evicted from the copied keys since <see cref="BeginAsync"/>.</summary>
+    public async Task ReportEvictionsAsync(RedisSource source, Findings notCopied)
+    {
+        foreach (var quota in await ReadQuotasAsync())
+        {
+            var prefix = Encoding.UTF8.GetBytes(quota.Prefix);
+            var evictedAtStart = _quotasAtStart.FirstOrDefault(earlier => earlier.Prefix == quota.Prefix)?.Evicted ?? 0;
+            if (source.Databases.Exists(database => Overlaps(prefix, source.PrefixOf(database), source.Match)))
+            {
+                // A lower count means that the quota has begun to count again.
+                var evicted = quota.Evicted >= evictedAtStart ? quota.Evicted - evictedAtStart : quota.Evicted;
+                notCopied.Add("evicted by the quota of this prefix", prefix, evicted);
+            }
+        }
+    }
+
+    private static bool Overlaps(ReadOnlySpan<byte> quota, ReadOnlyMemory<byte> database, byte[] match)
+    {
+        var copied = RedisDatabase.KeyOf(database, Glob.PrefixOf(match)).Span;
+        var isInSameDatabase = RedisDatabase.PrefixLength(quota) == database.Length;
+        return copied.StartsWith(quota) || (isInSameDatabase && quota.StartsWith(copied));
+    }
+
+    private Task<StatusDocument> ReadStatusAsync() => retries.ReadAsync(() => client.StatusAsync(retries.Stop));
+
+    private async Task<IReadOnlyList<QuotaDocument>> ReadQuotasAsync() =>
+        (await retries.ReadAsync(() => client.QuotasAsync(retries.Stop))).Quotas;
+}

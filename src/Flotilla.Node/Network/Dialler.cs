@@ -136,6 +136,7 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
     {
         var redialsFirst = self.IsRouter || self.Node.CompareTo(link.Peer) < 0;
         var pauseMs = 0;
+        var pauseAfterStreamMs = 0; // Grows only with streams that end quickly, and not while the peer is down.
         while (await PauseAsync(pauseMs))
         {
             if (link.Session is { } openStream)
@@ -146,9 +147,7 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
                 continue;
             }
 
-            pauseMs = IsForgotten(link.Peer)
-                ? ForgottenPauseMs
-                : Math.Clamp(pauseMs * 2, context.Options.MinBackoffMs, context.Options.MaxBackoffMs);
+            pauseMs = IsForgotten(link.Peer) ? ForgottenPauseMs : Doubled(pauseMs);
             var started = NodeClock.Now;
             var isNewDoubt = false;
             try
@@ -161,7 +160,10 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
                 }
                 else
                 {
-                    await streams.RunAsync(link, await OpenToPeerAsync(link, address, self));
+                    var stream = await OpenToPeerAsync(link, address, self);
+                    pauseAfterStreamMs = Doubled(pauseAfterStreamMs);
+                    pauseMs = IsForgotten(link.Peer) ? ForgottenPauseMs : pauseAfterStreamMs;
+                    await streams.RunAsync(link, stream);
                 }
             }
             catch (Exception e)
@@ -187,8 +189,11 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
             {
                 // The stream has lasted for a while, or the attempt itself took long, so the backoff starts again.
                 pauseMs = redialsFirst ? context.Options.MinBackoffMs : context.Options.DialInsteadMs;
+                pauseAfterStreamMs = 0;
             }
         }
+
+        int Doubled(int ms) => Math.Clamp(ms * 2, context.Options.MinBackoffMs, context.Options.MaxBackoffMs);
     }
 
     /// <summary>Finds the node at an address from the flags. It runs while some node can't be reached at its known address.</summary>

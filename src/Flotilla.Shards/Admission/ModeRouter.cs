@@ -137,6 +137,7 @@ internal sealed class ModeRouter(
                 Output.Answer(call, full);
                 break;
             case CallPath.Registers:
+                call.SlotsAtBegin = Ownership.Slots.Slots;
                 registers.Begin(call, clock);
                 break;
             default:
@@ -298,6 +299,10 @@ internal sealed class ModeRouter(
             case RegisterAnswer.Found { Item: var item }:
                 var expiresAtMs = Ownership.Time.ToWall(item.ExpiresAtMs);
                 Output.Answer(call, new CommandResult(ResultCode.Ok, item.Stamp.Version, item.Value) { ExpiresAtMs = expiresAtMs });
+                break;
+            case RegisterAnswer.Page when !Ownership.Slots.Slots.Equals(call.SlotsAtBegin):
+                // Slots have moved since the page was read. It would claim the new ones without having their records, so read it again.
+                Hold(call, WaitReason.Mode);
                 break;
             case RegisterAnswer.Page page:
                 var records = page.Items.Select(static item => new Data.Record(item.Key, item.Value, item.Stamp.Version, item.ExpiresAtMs));

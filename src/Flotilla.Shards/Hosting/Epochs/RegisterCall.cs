@@ -1,6 +1,7 @@
 using Flotilla.Raft;
 using Flotilla.Registers;
 using Flotilla.Shards.Requests;
+using Flotilla.Topology;
 
 namespace Flotilla.Shards.Hosting.Epochs;
 
@@ -27,6 +28,9 @@ internal sealed class RegisterCall
 
     /// <summary>Whether a read may return stale data, should it be served by the log's state instead.</summary>
     public bool Stale { get; }
+
+    /// <summary>The slots that the shard owned when the registers got the request. A page has the records of only these.</summary>
+    public SlotSet? SlotsAtBegin { get; set; }
 
     public bool IsWrite => Command.Kind != default;
 

@@ -42,7 +42,9 @@ internal static class ExitCode
     /// <summary>A shard has so few voters that it never keeps a majority without the node.</summary>
     public const int TooFewVoters = 11;
 
-    /// <summary>It is not safe to switch from Redis: it is still being written, or a change may have been missed.</summary>
+    /// <summary>
+    /// <c>copy-redis --follow</c> could not confirm that Redis and Flotilla are equal. For example, clients still write to Redis.
+    /// </summary>
     public const int NotSafeToSwitch = 12;
 
     /// <summary>Interrupted by Ctrl-C, with the number that shells use.</summary>

@@ -49,7 +49,8 @@ internal sealed class ChangeApplier
         using var source = session.NewSource();
         await source.OpenAsync();
         var applier = new ChangeApplier(session, queue, source);
-        var (time, stop) = (session.Retries.Time, session.Retries.Stop);
+        var time = session.Retries.Time;
+        var stop = session.Retries.Stop;
         using var hurry = CancellationTokenSource.CreateLinkedTokenSource(stop, session.Options.Shell.Stop);
         while (true)
         {

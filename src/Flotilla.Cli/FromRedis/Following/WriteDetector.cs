@@ -53,7 +53,8 @@ internal sealed class WriteDetector(SessionState session, SourceFeeds feeds, Red
     /// </summary>
     public async Task<string?> FindDeletionAsync()
     {
-        var (client, retries) = (session.Options.Client, session.Retries);
+        var client = session.Options.Client;
+        var retries = session.Retries;
         foreach (var keys in _absent.Chunk(KeysPerBatch))
         {
             var reads = Array.ConvertAll(keys, static key => BatchCommand.Get(key));

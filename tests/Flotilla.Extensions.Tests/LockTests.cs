@@ -195,7 +195,8 @@ public sealed class LockTests(SharedCluster shared)
         var waiting = second.AcquireAsync("a");
         await TicketsAsync(1);
         var records = await shared.Database.ScanAsync($"{_own}{{a}}a/wait-").ToListAsync();
-        var (ticket, name) = (records[0], records[1]);
+        var ticket = records[0];
+        var name = records[1];
         Assert.True(RecordVersion.TryParse(ticket.Value.ToString(), out _));
         Assert.Equal(ticket.Key.ToString().Replace("/wait-l-", "/wait-n-", StringComparison.Ordinal), name.Key.ToString());
         Assert.Equal($"{Environment.MachineName} process {Environment.ProcessId}", name.Value.ToString());

@@ -36,7 +36,8 @@ public sealed class ConsoleSectionsTests
     [Fact]
     public void The_past_has_a_gap_where_a_node_was_not_there()
     {
-        var (n1, n2) = (Node("n1", 10, 0), Node("n2", 10, 0));
+        var n1 = Node("n1", 10, 0);
+        var n2 = Node("n2", 10, 0);
         n1 = n1 with { Report = n1.Report with { Past = [Past(1000, 20), Past(1010, 40), Past(1020, 0)] } };
         n2 = n2 with { Report = n2.Report with { Past = [Past(1010, 10)] } };
         var past = ConsoleSections.Past(Shards(1), [n1, n2], 1_030_500);
@@ -62,7 +63,8 @@ public sealed class ConsoleSectionsTests
     [Fact]
     public void The_number_of_records_is_unknown_while_all_replicas_of_a_shard_are_silent()
     {
-        var (n1, n2) = (Node("n1", 100, 0), Node("n2", 50, 0, shard: 2));
+        var n1 = Node("n1", 100, 0);
+        var n2 = Node("n2", 50, 0, shard: 2);
         n1 = n1 with { Report = n1.Report with { Past = [Past(1000, 0) with { Keys = 100 }, Past(1010, 0) with { Keys = 100 }] } };
         n2 = n2 with { Report = n2.Report with { Past = [Past(1000, 0) with { Keys = 50 }] } };
         Assert.Equal([150.0, null], ConsoleSections.Past(Shards(1, 2), [n1, n2], 1_020_500).Total["keys"]);
@@ -85,7 +87,8 @@ public sealed class ConsoleSectionsTests
     [Theory, InlineData("n1 n2", 200), InlineData("n1 -n2", 100)]
     public void The_samples_that_a_stalled_node_has_skipped_do_not_lower_the_past_totals(string nodes, double last)
     {
-        var (n1, n2) = (Node("n1", 0, 0), Node("n2", 0, 0));
+        var n1 = Node("n1", 0, 0);
+        var n2 = Node("n2", 0, 0);
         n1 = n1 with { Report = n1.Report with { Past = [Sized(1000), Sized(1010), Sized(1020), Sized(1030), Sized(1040), Sized(1050)] } };
         n2 = n2 with { Report = n2.Report with { Past = [Sized(1010), Sized(1040)] } };
         var past = ConsoleSections.Past(Statuses.Of(nodes, "raft n1:n1n2"), [n1, n2], 1_060_500);

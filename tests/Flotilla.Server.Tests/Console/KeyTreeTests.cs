@@ -78,7 +78,8 @@ public sealed class KeyTreeTests
     public async Task The_route_lists_what_a_user_may_read_and_says_that_it_is_not_all()
     {
         var access = new FakeAccess();
-        var (root, ann) = (await access.AddAsync("root", "write"), await access.AddAsync("ann", "read shop/a", "read user/"));
+        var root = await access.AddAsync("root", "write");
+        var ann = await access.AddAsync("ann", "read shop/a", "read user/");
         await using var door = await HttpFixture.StartAsync(authorizer: access.Authorizer());
         foreach (var key in new[] { "secret", "shop/a1", "shop/b1", "user/1", "user/2" })
         {

@@ -31,9 +31,22 @@ public sealed partial class FlotillaClient
     /// <param name="cancel">Cancels the call.</param>
     public ValueTask<GetResult> SendRedisAsync(
         ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> commands, string? ifVersion = null, CancellationToken cancel = default) =>
-        _sender.SendAsync(
-            new KvRequest { Method = "POST", Path = "/redis", Key = key, Body = commands, IfMatch = ifVersion, IsRepeatable = true },
-            static response => new GetResult(CallOutcome.Ok, response.Body.ToArray(), response.ETag, null),
-            static (outcome, error, version) => new GetResult(outcome, default, version, error),
-            cancel);
+        SendRedisAsync(RedisRequest(key, commands) with { IfMatch = ifVersion, IsRepeatable = true }, cancel);
+
+    /// <summary>
+    /// Sends Redis commands that write, and does not repeat an attempt that got no answer. The outcome is then
+    /// <see cref="CallOutcome.Unknown"/>, so the caller knows that the commands may still take effect. The route takes no idempotency
+    /// keys, so <see cref="FlotillaClientOptions.ExactlyOnce"/> must be off.
+    /// </summary>
+    internal ValueTask<GetResult> SendRedisOnceAsync(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> commands, CancellationToken cancel) =>
+        SendRedisAsync(RedisRequest(key, commands), cancel);
+
+    private static KvRequest RedisRequest(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> commands) =>
+        new() { Method = "POST", Path = "/redis", Key = key, Body = commands };
+
+    private ValueTask<GetResult> SendRedisAsync(KvRequest request, CancellationToken cancel) => _sender.SendAsync(
+        request,
+        static response => new GetResult(CallOutcome.Ok, response.Body.ToArray(), response.ETag, null),
+        static (outcome, error, version) => new GetResult(outcome, default, version, error),
+        cancel);
 }

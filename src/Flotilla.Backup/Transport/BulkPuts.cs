@@ -182,7 +182,7 @@ internal sealed class BulkPuts(
             {
                 // The expiry is later than a put can express, so PEXPIREAT sets it. The quorum and async modes lack that command. In those
                 // modes the record keeps the longest expiry that a put allows.
-                var expiryResult = await ExpireAsync(batch[i]);
+                var expiryResult = await ExpireAsync(batch[i], results[i].Version);
                 if (expiryResult.Error?.Code is not "unsupported_in_mode")
                 {
                     results[i] = expiryResult;
@@ -255,14 +255,19 @@ internal sealed class BulkPuts(
         return new BatchResult(result.Outcome, default, result.Version, result.Error);
     }
 
-    private async Task<BatchResult> ExpireAsync(OutgoingRecord record)
+    // The condition keeps an attempt that arrives late from changing the expiry of a newer value.
+    private async Task<BatchResult> ExpireAsync(OutgoingRecord record, string? version)
     {
         using var body = new RespWriter();
         var command = ElementPage.Command("PEXPIREAT", record.Key, $"{record.ExpiresAtMs}");
         body.WriteArrayHeader(command.Length);
         Array.ForEach(command, word => body.WriteBulkString(word.Span));
-        var result = await client.SendRedisAsync(record.Key, body.Unsent, null, CancellationToken.None);
-        return new BatchResult(result.Outcome, default, result.Version, result.Error);
+        var result = await client.SendRedisAsync(record.Key, body.Unsent, version, CancellationToken.None);
+
+        // After a mismatch, either an earlier attempt has set the expiry, or the record was replaced.
+        return result.Error?.Code is "version_mismatch"
+            ? new BatchResult(CallOutcome.Ok, default, result.Version, null)
+            : new BatchResult(result.Outcome, default, result.Version, result.Error);
     }
 
     private static PutOptions? OptionsOf(in OutgoingRecord record, long now)

@@ -108,13 +108,14 @@ internal sealed class KeyWriter(RedisSource source, KeyReader reader, FlotillaCl
     private async ValueTask<GetResult> SendAsync(
         ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> commands, string? version, CancellationToken cancel)
     {
-        var started = retries.Time.GetTimestamp();
-        var result = await client.SendRedisAsync(key, commands, version, cancel);
+        // A write that requires a version can't take effect late.
+        if (version is not null)
+        {
+            return await client.SendRedisAsync(key, commands, version, cancel);
+        }
 
-        // The client repeats such a request by itself, so only the duration shows that an attempt has timed out. A write that requires a
-        // version can't take effect late.
-        var hasTimedOut = retries.Time.GetElapsedTime(started) >= client.Options.ReadAttemptTimeout;
-        if (version is null && (hasTimedOut || result.Outcome is CallOutcome.Unknown or CallOutcome.Unavailable))
+        var result = await client.SendRedisOnceAsync(key, commands, cancel);
+        if (result.Outcome == CallOutcome.Unknown)
         {
             OnInDoubt?.Invoke(key.ToArray());
         }

@@ -42,6 +42,16 @@ public static class Terminal
         return new CliResult(exit, Encoding.UTF8.GetString(stdout.ToArray()), stderr.ToString(), runner.Node, runner.Router);
     }
 
+    /// <summary>A shell without input that discards its output, for a test of one part of a command.</summary>
+    internal static Shell SilentShell() => new()
+    {
+        Runner = new Recorder(),
+        StdIn = static () => Stream.Null,
+        StdOut = Stream.Null,
+        Err = TextWriter.Null,
+        Env = new Variables(new Env()),
+    };
+
     /// <summary>Splits a line at its spaces, except those in the path of the temporary folder.</summary>
     public static string[] Words(string line)
     {

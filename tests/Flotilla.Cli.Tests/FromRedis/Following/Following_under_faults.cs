@@ -1,5 +1,9 @@
+using System.Net;
+using System.Net.Sockets;
 using Flotilla.Cli.FromRedis;
+using Flotilla.Cli.FromRedis.Following;
 using Flotilla.Cli.Tests.Fakes;
+using Flotilla.Client;
 
 namespace Flotilla.Cli.Tests.FromRedis.Following;
 
@@ -83,6 +87,24 @@ public sealed class Following_under_faults
         static string Meet(RealRedis other) => $"CLUSTER MEET 127.0.0.1 {other.Port} {other.OtherPort}";
     }
 
+    [Fact]
+    public async Task A_node_that_hangs_may_still_apply_a_write_but_one_that_has_stopped_does_not()
+    {
+        await using var flotilla = await RealCluster.StartAsync(3, shards: 1);
+        var port = flotilla.Nodes[2].Http.Port;
+        using var client = new FlotillaClient(new FlotillaClientOptions { Endpoints = [flotilla.Nodes[0].Http] });
+        var check = new TargetCheck(client, new CopyRetries(Terminal.SilentShell(), TimeSpan.FromMinutes(1)));
+        await flotilla.Nodes[2].AbortAsync();
+        await Eventually.IsTrueAsync(
+            async () => (await client.StatusAsync()).Document?.Nodes.Any(static node => !node.Alive) == true, "n3 counts as down");
+        Assert.Null(await check.FindHungNodeAsync());
+
+        // The kernel accepts connections for a paused process, and nobody answers them.
+        using var paused = new TcpListener(IPAddress.Loopback, port);
+        paused.Start();
+        Assert.StartsWith("node n3 of Flotilla hangs", await check.FindHungNodeAsync(), StringComparison.Ordinal);
+    }
+
     private static string UrlOf(RealRedis redis) => $"redis://mover:pw@127.0.0.1:{redis.Port}";
 
     private static async Task PrepareAsync(RealRedis redis, string tag)
@@ -96,7 +118,8 @@ public sealed class Following_under_faults
     private static async Task MoveSlotAsync(string key, RealRedis from, RealRedis to, RealRedis other)
     {
         var slot = (await from.DoAsync($"CLUSTER KEYSLOT {key}"))[1..];
-        var (fromId, toId) = ((await from.DoAsync("CLUSTER MYID"))[1..], (await to.DoAsync("CLUSTER MYID"))[1..]);
+        var fromId = (await from.DoAsync("CLUSTER MYID"))[1..];
+        var toId = (await to.DoAsync("CLUSTER MYID"))[1..];
         await to.DoAsync($"CLUSTER SETSLOT {slot} IMPORTING {fromId}");
         await from.DoAsync($"CLUSTER SETSLOT {slot} MIGRATING {toId}", $"MIGRATE 127.0.0.1 {to.Port} {key} 0 60000");
         foreach (var server in new[] { to, from, other })

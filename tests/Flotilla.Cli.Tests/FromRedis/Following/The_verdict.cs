@@ -1,4 +1,5 @@
 using Flotilla.Cli.Tests.Fakes;
+using Flotilla.Client;
 
 namespace Flotilla.Cli.Tests.FromRedis.Following;
 
@@ -53,6 +54,29 @@ public sealed class The_verdict : CopyTest
         await Redis.LuaAsync("for i = 1, 100 do r('SELECT', 0) r('SET', i, 1, 'PX', 20 * i) r('SELECT', 1) r('SET', i, 1) end");
         Assert.True((await follow.FinishAsync(0)).Verdict!.Safe);
         Assert.Equal("1\n", (await FlotillaAsync("get {redis:1}1")).Out);
+    }
+
+    [Fact]
+    public async Task A_write_that_arrives_after_its_connection_broke_does_not_replace_a_newer_list()
+    {
+        await using var follow = new FollowRun(Env, Redis.Url, "--quiet-period", "1ms");
+        await follow.SaysAsync("caught up");
+        var node = Cluster[0];
+        Seen? delayed = null;
+        node.Script = seen => seen.Path == "/redis" && Interlocked.CompareExchange(ref delayed, seen, null) is null
+            ? new Twist.Break(Apply: false)
+            : null;
+        await Redis.DoAsync("RPUSH jobs 1");
+        await node.UntilAsync(() => node.Applied.Count == 1, "the retry has stored the list");
+        await Redis.DoAsync("RPUSH jobs 2");
+        await node.UntilAsync(() => node.Applied.Count == 2, "the longer list is stored");
+
+        using var client = new FlotillaClient(new FlotillaClientOptions { Endpoints = [node.Address] });
+        var late = await client.SendRedisAsync("jobs"u8.ToArray(), delayed!.Body, cancel: TestContext.Current.CancellationToken);
+        Assert.Equal(CallOutcome.Ok, late.Outcome);
+
+        Assert.True((await follow.FinishAsync(0)).Verdict!.Safe);
+        await CopyAsync(0, Redis.Url, "--compare-only");
     }
 
     [Fact]

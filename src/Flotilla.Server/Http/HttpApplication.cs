@@ -107,8 +107,10 @@ internal sealed partial class HttpApplication(
     /// </summary>
     private Task HandleFailure(HttpExchange exchange, Exception failure)
     {
-        // A read of the body can fail with a connection reset before ClientIsGone becomes true, so the exception is checked too.
-        var isGone = failure is ConnectionResetException or ConnectionAbortedException || exchange.ClientIsGone;
+        // A read or a write can fail before ClientIsGone becomes true, so the exception is checked too.
+        var isGone = failure is ConnectionResetException or ConnectionAbortedException
+            || HttpExchange.IsWriteToClosedConnection(failure)
+            || exchange.ClientIsGone;
         int? clientErrorStatus = failure switch
         {
             BadHttpRequestException bad => bad.StatusCode,

@@ -162,6 +162,12 @@ internal sealed class HttpExchange
     /// </summary>
     public IDisposable? AwaitClient() => _permit.Bytes == 0 ? null : _permit.AwaitClient(Abort);
 
+    /// <summary>
+    /// Whether a write has failed because its pipe returned no buffer, as the pipe of a closed connection does. That can happen before
+    /// <see cref="ClientIsGone"/> becomes true.
+    /// </summary>
+    public static bool IsWriteToClosedConnection(Exception failure) => failure is ArgumentOutOfRangeException { ParamName: "writer" };
+
     /// <summary>Sends a complete body. It is no error if the client is gone.</summary>
     public Task Send(int status, string contentType, ReadOnlySpan<byte> body)
     {
@@ -183,9 +189,8 @@ internal sealed class HttpExchange
         {
             output.Writer.Write(body);
         }
-        catch (ArgumentOutOfRangeException) when (ClientIsGone)
+        catch (ArgumentOutOfRangeException e) when (IsWriteToClosedConnection(e))
         {
-            // The pipe of a closed connection returns no buffer.
             return Task.CompletedTask;
         }
 
@@ -216,9 +221,9 @@ internal sealed class HttpExchange
                 await output.FlushAsync();
             }
         }
-        catch (ArgumentOutOfRangeException) when (ClientIsGone)
+        catch (ArgumentOutOfRangeException e) when (IsWriteToClosedConnection(e))
         {
-            // The pipe of a closed connection returns no buffer.
+            // Nobody would read the rest.
         }
     }
 

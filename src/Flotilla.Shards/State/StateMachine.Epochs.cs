@@ -188,7 +188,7 @@ public sealed partial class StateMachine
         if (!_store.TryGet(key, out var record))
         {
             // A missing record proves that the write did not take effect, but only if no record was removed since.
-            var noneWasRemoved = slotHasStayed && Removals.NoneFrom(attempt.ModeEpoch, slot);
+            var noneWasRemoved = slotHasStayed && Removals.NoneFrom(attempt.ModeEpoch, key);
             return noneWasRemoved ? false : null;
         }
 
@@ -242,12 +242,8 @@ public sealed partial class StateMachine
         }
 
         // The epoch has ended. A key that it removed has no record, so retries need the version of its tombstone.
-        LastEnd = new LastEnd(Epochs.State.ModeEpoch);
-        foreach (var (key, stamp) in Epochs.Tombstones)
-        {
-            LastEnd.Note(key.Span, stamp.Version);
-        }
-
+        LastEnd = LastEnd.After(Epochs);
+        Removals.NoteMerge(Epochs.State.ModeEpoch - 1, Epochs.Tombstones.Select(static tombstone => tombstone.Key));
         RaiseModeEpoch();
         Sessions.Clear();
         if (nextMode is { } mode)

@@ -292,6 +292,37 @@ public sealed class EndingTests
         }
     }
 
+    [Fact]
+    [Trait("Hazard", "52")]
+    public void A_write_that_missed_the_merge_is_known_to_have_failed_despite_a_restart_and_deletes_of_other_keys()
+    {
+        _log.Opened();
+        var restarted = Images.Restored(_log.Machine);
+        var attempt = _log.Value("{a}new", "v", 1).Stamp.Version;
+        var applied = _log.Entries.Count;
+        _log.Ended(ShardMode.Quorum, _log.Gone("{a}other", 6));
+        foreach (var entry in _log.Entries.Skip(applied))
+        {
+            new EntryRun(restarted).Begin(entry, null);
+        }
+
+        Assert.False(_log.Machine.WasDone(attempt, B("{a}new")));
+        Assert.False(restarted.WasDone(attempt, B("{a}new")));
+    }
+
+    [Fact]
+    [Trait("Hazard", "52")]
+    public void A_write_whose_key_the_merge_deleted_never_counts_as_failed_even_if_the_tombstone_is_forgotten()
+    {
+        _log.Opened();
+        string[] keys = [.. Enumerable.Range(1000, 2000).Select(static number => $"{new string('k', 900)}{number}")];
+        var attempts = keys.Select(key => _log.Value(key, "v", 1).Stamp.Version).ToList();
+        _log.Ended(ShardMode.Quorum, [.. keys.Select(key => _log.Gone(key, 2))]);
+
+        // The versions of the first keys fit in the memory for tombstones, and the others do not.
+        Assert.Equal([true, null], keys.Zip(attempts, (key, attempt) => _log.Machine.WasDone(attempt, B(key))).Distinct());
+    }
+
     private static void Same(EpochState a, EpochState b)
     {
         Assert.Equal(a.Voters, b.Voters);

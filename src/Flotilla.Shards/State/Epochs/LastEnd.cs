@@ -1,4 +1,5 @@
 using Flotilla.Data;
+using Flotilla.Registers.Epochs;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.State.Epochs;
@@ -26,6 +27,18 @@ internal sealed class LastEnd(uint modeEpoch)
 
     /// <summary>The mode epoch that began when the register epoch ended. A renewal may have raised it immediately.</summary>
     public uint ModeEpoch => modeEpoch;
+
+    /// <summary>Records the tombstones of the epoch whose last merge entry was just applied.</summary>
+    public static LastEnd After(EpochLog epochs)
+    {
+        var end = new LastEnd(epochs.State.ModeEpoch);
+        foreach (var (key, stamp) in epochs.Tombstones)
+        {
+            end.Note(key.Span, stamp.Version);
+        }
+
+        return end;
+    }
 
     /// <summary>Whether a version was issued during the register epoch that ended. The end raised the mode epoch by one.</summary>
     public bool IsOf(Version version) => version.ModeEpoch + 1 == modeEpoch;

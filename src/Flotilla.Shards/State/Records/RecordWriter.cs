@@ -341,9 +341,9 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
         var storedVersion = Store.TryGet(key, out var record) ? record.Version : Version.None;
         var firstVersionAfterEpoch = machine.StretchOf(slot) with { ModeEpoch = end.ModeEpoch };
 
-        // A missing key is unchanged if its slot has lost no record since the epoch began. A record is unchanged if its version is old.
+        // A missing key is unchanged if it has lost no record since the epoch began. A record is unchanged if its version is old.
         var isUnchanged = storedVersion.IsNone
-            ? machine.Removals.NoneFrom(firstVersionAfterEpoch.ModeEpoch - 1, slot)
+            ? machine.Removals.NoneFrom(firstVersionAfterEpoch.ModeEpoch - 1, key)
             : storedVersion.CompareTo(firstVersionAfterEpoch) < 0;
         if (isUnchanged)
         {

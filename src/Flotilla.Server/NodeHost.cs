@@ -123,7 +123,12 @@ public sealed class NodeHost : IAsyncDisposable
     {
         if (Interlocked.Exchange(ref _ended, 1) == 0)
         {
+            // The handover makes clients connect to their first Sentinel. So this node's Sentinel port closes before it, and not while
+            // those clients are connecting.
+            using var sentinelGrace = new TimeLimit(RequestGrace, Machine.Current, CancellationToken.None);
+            var sentinelStopped = Listeners.Redis?.StopSentinelAsync(sentinelGrace.Token) ?? Task.CompletedTask;
             await Task.WhenAll(Shell.HandOverAsync(), LocalStopCheck.WarnAsync(Gateway, _options.Credentials, _loggers));
+            await sentinelStopped;
             using var redisGrace = new TimeLimit(RequestGrace, Machine.Current, CancellationToken.None);
             var redisStopped = Listeners.Redis?.StopAsync(redisGrace.Token) ?? Task.CompletedTask;
             await Listeners.StopHttpAsync(RequestGrace);

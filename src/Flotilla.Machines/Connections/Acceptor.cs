@@ -15,11 +15,15 @@ namespace Flotilla.Machines.Connections;
 /// Sees each connection before the limit does, once its first bytes have arrived. Returns true to take the connection over, for example
 /// because it speaks another protocol.
 /// </param>
-public sealed class Acceptor(IPEndPoint address, ConnectionLimit limit, Func<TcpSocket, bool>? take = null) : IDisposable
+/// <param name="listensLater">Only binds the address. Connections are refused until <see cref="Listen"/> is called.</param>
+public sealed class Acceptor(IPEndPoint address, ConnectionLimit limit, Func<TcpSocket, bool>? take = null, bool listensLater = false)
+    : IDisposable
 {
     private static readonly TimeSpan PauseWithoutDescriptors = TimeSpan.FromMilliseconds(100);
 
-    private readonly ListeningSocket _listening = Machine.Current.Listen(address, awaitsBytes: take is not null);
+    private readonly ListeningSocket _listening = listensLater
+        ? Machine.Current.Bind(address, awaitsBytes: take is not null)
+        : Machine.Current.Listen(address, awaitsBytes: take is not null);
 
     /// <summary>The address; for port 0 with the port that the system chose.</summary>
     public IPEndPoint Address => _listening.Address;
@@ -36,6 +40,9 @@ public sealed class Acceptor(IPEndPoint address, ConnectionLimit limit, Func<Tcp
         var addresses = await Machine.Current.ResolveAsync(host, cancellation);
         return [.. addresses.Distinct().OrderBy(static found => found.AddressFamily)];
     }
+
+    /// <inheritdoc cref="ListeningSocket.Listen"/>
+    public void Listen() => _listening.Listen();
 
     /// <summary>Waits for the next connection that the limit admits. Returns null once the acceptor has stopped listening.</summary>
     /// <param name="begin">Starts serving the connection, and adds it to the limit. If this throws, the connection is closed.</param>

@@ -105,7 +105,7 @@ internal sealed class KernelListener : ListeningSocket
     private readonly Socket _listening;
     private volatile bool _isClosed;
 
-    /// <summary>Starts listening.</summary>
+    /// <summary>Binds the socket.</summary>
     /// <param name="address">The address to listen on.</param>
     /// <param name="awaitsBytes">Whether to accept a connection only after its first bytes, which show its protocol. Linux only.</param>
     public KernelListener(IPEndPoint address, bool awaitsBytes)
@@ -124,11 +124,12 @@ internal sealed class KernelListener : ListeningSocket
             _listening.SetRawSocketOption(Tcp, DeferAccept, BitConverter.GetBytes(DeferSeconds));
         }
 
-        _listening.Listen(Backlog);
         Address = (IPEndPoint)_listening.LocalEndPoint!;
     }
 
     public override IPEndPoint Address { get; }
+
+    public override void Listen() => _listening.Listen(Backlog);
 
     public override async ValueTask<TcpSocket?> AcceptAsync(CancellationToken cancellation)
     {

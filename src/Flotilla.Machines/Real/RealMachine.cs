@@ -100,7 +100,7 @@ internal sealed class RealMachine : Machine
         TaskCreationOptions.LongRunning,
         TaskScheduler.Default);
 
-    public override ListeningSocket Listen(IPEndPoint address, bool awaitsBytes) => new KernelListener(address, awaitsBytes);
+    public override ListeningSocket Bind(IPEndPoint address, bool awaitsBytes) => new KernelListener(address, awaitsBytes);
 
     public override Task<IHttpListener> ServeAsync<T>(HttpPort port, IHttpApplication<T> application, CancellationToken cancellation) =>
         KestrelListener.StartAsync(port, application, cancellation);

@@ -28,11 +28,13 @@ public sealed partial class RedisServer : IAsyncDisposable
 {
     private const string ClusterFlag = "--resp-cluster";
     private const string ReplicaFlag = "--resp-replica";
+    private const string SentinelFlag = "--resp-sentinel";
 
     private readonly BulkPlaces _bulkPlaces;
     private readonly ILogger _log;
     private readonly TlsConnections? _tls;
-    private readonly List<(Acceptor Acceptor, Task Accepting)> _listeners = [];
+    private readonly List<Acceptor> _acceptors = [];
+    private readonly List<Task> _accepting = [];
     private readonly ConcurrentDictionary<long, (LoopSocket Socket, Task Ended)> _openSockets = new();
     private readonly Lazy<long> _firstTicket = new(static () => (long)Machine.Current.UniqueNumber() << 32);
     private RedisServer? _sentinelPort; // The Sentinel port has its own clients and subscribers.
@@ -144,7 +146,10 @@ public sealed partial class RedisServer : IAsyncDisposable
     /// <summary>True while the server is stopping. Clients then get replies only to the commands that they have already sent.</summary>
     internal bool IsStopping => _isStopping;
 
-    /// <summary>Opens the listeners. Until <see cref="Serve"/> they answer as a Redis that loads its data.</summary>
+    /// <summary>
+    /// Opens the listeners. Until <see cref="Serve"/> they answer as a Redis that loads its data, and the Sentinel port refuses
+    /// connections. Only that makes all libraries try the next Sentinel: node-redis 5.8 hangs if a connection ends during its handshake.
+    /// </summary>
     /// <exception cref="NodeFailedException">An address can't be listened on; the message says why and what to do.</exception>
     public static async Task<RedisServer> StartAsync(
         RedisServerOptions options, ILoggerFactory loggers, CancellationToken cancellation = default)
@@ -160,7 +165,7 @@ public sealed partial class RedisServer : IAsyncDisposable
             if (options.ListenAsSentinel is not null)
             {
                 server._sentinelPort = new RedisServer(options with { MetricsScope = null }, loggers, dataServer: server);
-                server.SentinelAddress = await server._sentinelPort.ListenAsync(options.ListenAsSentinel, "--resp-sentinel", cancellation);
+                server.SentinelAddress = await server._sentinelPort.ListenAsync(options.ListenAsSentinel, SentinelFlag, cancellation);
             }
 
             return server;
@@ -181,6 +186,7 @@ public sealed partial class RedisServer : IAsyncDisposable
     internal RedisClient? FindClient(long id) => Clients.GetValueOrDefault(id - ClientIdBase);
 
     /// <summary>Ends the loading state, and starts to serve commands with the given services.</summary>
+    /// <exception cref="NodeFailedException">Another process has taken the Sentinel port since the start.</exception>
     public void Serve(Served served)
     {
         ArgumentNullException.ThrowIfNull(served);
@@ -193,6 +199,7 @@ public sealed partial class RedisServer : IAsyncDisposable
             port.Context.Served = served;
             port.Sentinel!.Start();
             port._isLoading = false;
+            port.ListenAsSentinel();
         }
     }
 
@@ -208,14 +215,17 @@ public sealed partial class RedisServer : IAsyncDisposable
         }
     }
 
+    /// <summary>Stops only the Sentinel port, as <see cref="StopAsync"/> does.</summary>
+    public Task StopSentinelAsync(CancellationToken cancellation) => _sentinelPort?.StopAsync(cancellation) ?? Task.CompletedTask;
+
     /// <summary>Stops listening. Commands in flight may finish until the token is cancelled; then their connections are closed.</summary>
     public async Task StopAsync(CancellationToken cancellation)
     {
         _isStopping = true;
-        await (_sentinelPort?.StopAsync(cancellation) ?? Task.CompletedTask);
-        foreach (var (acceptor, accepting) in _listeners)
+        await StopSentinelAsync(cancellation);
+        _acceptors.ForEach(static acceptor => acceptor.Dispose());
+        foreach (var accepting in _accepting)
         {
-            acceptor.Dispose();
             await accepting;
         }
 
@@ -267,7 +277,7 @@ public sealed partial class RedisServer : IAsyncDisposable
             {
                 try
                 {
-                    opened.Add(new Acceptor(new IPEndPoint(ip, address.Port), Connections));
+                    opened.Add(new Acceptor(new IPEndPoint(ip, address.Port), Connections, listensLater: Sentinel is not null));
                     address = address with { Port = opened[0].Address.Port }; // After port 0, all addresses use the first one's port.
                 }
                 catch (SocketException e) when (opened.Count > 0 && IPAddress.IsLoopback(ip)
@@ -280,7 +290,7 @@ public sealed partial class RedisServer : IAsyncDisposable
         catch (SocketException e)
         {
             opened.ForEach(static acceptor => acceptor.Dispose());
-            var why = $"Redis clients can't be served on {address}: " + ListenFailures.Describe(address, $"{flag} HOST:PORT", e);
+            var why = DescribeFailure(address, flag, e);
             if (!Options.IfFree || e.SocketErrorCode != SocketError.AddressAlreadyInUse)
             {
                 throw new NodeFailedException(why, e);
@@ -290,9 +300,31 @@ public sealed partial class RedisServer : IAsyncDisposable
             return null;
         }
 
-        _listeners.AddRange(opened.Select(acceptor => (acceptor, AcceptAllAsync(acceptor, flag))));
+        _acceptors.AddRange(opened);
+        if (Sentinel is null)
+        {
+            _accepting.AddRange(opened.Select(acceptor => AcceptAllAsync(acceptor, flag)));
+        }
+
         return address;
     }
+
+    private void ListenAsSentinel()
+    {
+        try
+        {
+            _acceptors.ForEach(static acceptor => acceptor.Listen());
+        }
+        catch (SocketException e)
+        {
+            throw new NodeFailedException(DescribeFailure(Options.ListenAsSentinel!.Value, SentinelFlag, e), e);
+        }
+
+        _accepting.AddRange(_acceptors.Select(acceptor => AcceptAllAsync(acceptor, SentinelFlag)));
+    }
+
+    private static string DescribeFailure(HostPort address, string flag, SocketException failure) =>
+        $"Redis clients can't be served on {address}: " + ListenFailures.Describe(address, $"{flag} HOST:PORT", failure);
 
     private async Task AcceptAllAsync(Acceptor acceptor, string flag)
     {
@@ -316,11 +348,6 @@ public sealed partial class RedisServer : IAsyncDisposable
         using var connectionClosed = new CancellationTokenSource();
         try
         {
-            if (Sentinel is not null && _isLoading)
-            {
-                return; // The Sentinel knows no master yet. Only a failed connection makes all libraries try the next Sentinel.
-            }
-
             var admitted = Connections.Add(socket.Abort, connectionClosed.Token);
             var (stream, security) = _tls is null
                 ? (socket, new ConnectionSecurity { From = ends.From.Address })

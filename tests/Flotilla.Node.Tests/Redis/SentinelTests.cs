@@ -1,3 +1,4 @@
+using System.Net.Sockets;
 using Flotilla.Contracts;
 using Flotilla.Node.Tests.Clusters;
 using Flotilla.Primitives;
@@ -111,6 +112,23 @@ public sealed class SentinelTests
         await Claim.WithinAsync(1.5, async () => await MasterAsync(first) == AddressOf(cluster[1]), "it is named again");
     }
 
+    [SimulatedFact]
+    public async Task A_master_that_shuts_down_has_closed_its_Sentinel_port_when_the_others_announce_its_successor()
+    {
+        var cluster = await StartAsync();
+        using var own = await ListenAsync(cluster[1]);
+        using var other = await OpenAsync(cluster[0]);
+        var stopping = cluster[1].StopAsync();
+        while (await MasterAsync(other) == AddressOf(cluster[1]))
+        {
+            Assert.False(stopping.IsCompleted);
+        }
+
+        await IsRefusedAsync(cluster[1]);
+        Assert.Null(await own.ReadAsync());
+        await stopping;
+    }
+
     [SimulatedFact, Slow]
     public async Task A_removed_master_is_replaced_and_sends_its_clients_away_once()
     {
@@ -187,14 +205,13 @@ public sealed class SentinelTests
     }
 
     [SimulatedFact(Seeds = "1")]
-    public async Task A_node_that_does_not_serve_yet_closes_the_connections_of_its_Sentinel_port()
+    public async Task A_node_that_does_not_serve_yet_refuses_connections_to_its_Sentinel_port()
     {
         var cluster = await StartAsync();
         var waiting = cluster[cluster.Add(contact: null, WithSentinel)];
         var starting = waiting.StartAsync();
         await Claim.PassAsync(1);
-        using var early = await OpenAsync(waiting);
-        Assert.Null(await early.ReadAsync());
+        await IsRefusedAsync(waiting);
 
         await waiting.KillAsync();
         await Assert.ThrowsAnyAsync<OperationCanceledException>(() => starting);
@@ -290,6 +307,9 @@ public sealed class SentinelTests
     private static NodeOptions WithSentinel(NodeOptions options) => options with { RespSentinel = new HostPort(options.Http.Host, 26379) };
 
     private static Task<RedisConnection> OpenAsync(WholeNode node) => RedisConnection.OpenAsync(node.Options.RespSentinel!.Value);
+
+    private static async Task IsRefusedAsync(WholeNode node) =>
+        Assert.Equal(SocketError.ConnectionRefused, (await Assert.ThrowsAsync<SocketException>(() => OpenAsync(node))).SocketErrorCode);
 
     private static async Task<RedisConnection> ListenAsync(WholeNode node)
     {

@@ -80,7 +80,7 @@ public sealed class SimulatedTcp(SimulatedWorld world)
         _sockets.ForEach(static socket => socket.Transmit());
     }
 
-    internal ListeningSocket Listen(SimulatedProcess process, IPEndPoint address, bool awaitsBytes)
+    internal ListeningSocket Bind(SimulatedProcess process, IPEndPoint address, bool awaitsBytes)
     {
         var (host, port) = (process.Host, address.Port == 0 ? ++_lastPort : address.Port);
         var isOwn = address.Address.Equals(host.Address) || address.Address.Equals(IPAddress.Any) || IPAddress.IsLoopback(address.Address);
@@ -153,13 +153,16 @@ public sealed class SimulatedTcp(SimulatedWorld world)
 
         private readonly Queue<SimulatedSocket> _backlog = new();
         private TaskCompletionSource _news = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        private bool _isListening;
         private bool _isClosed;
 
         public SimulatedProcess Process => process;
 
         public override IPEndPoint Address => address;
 
-        public bool IsOpenTo(SimulatedHost host) => host == process.Host || !IPAddress.IsLoopback(address.Address);
+        public bool IsOpenTo(SimulatedHost host) => _isListening && (host == process.Host || !IPAddress.IsLoopback(address.Address));
+
+        public override void Listen() => _isListening = true;
 
         public void Offer(SimulatedSocket socket)
         {

@@ -126,20 +126,17 @@ public abstract class Machine : TimeProvider
     /// <exception cref="SocketException">Nobody was reached: the code says whether the host refused or was silent.</exception>
     public abstract Task<TcpSocket> ConnectAsync(HostPort to, TimeSpan timeout);
 
-    /// <summary>Binds a socket to an address. Connections are refused until <see cref="ListeningSocket.Listen"/> is called.</summary>
+    /// <summary>Begins to listen.</summary>
     /// <param name="address">The address; port 0 for any free one.</param>
     /// <param name="awaitsBytes">A connection is accepted when its first bytes have arrived, or after about a second.</param>
     /// <exception cref="SocketException">The address can't be used.</exception>
-    public abstract ListeningSocket Bind(IPEndPoint address, bool awaitsBytes);
+    public abstract ListeningSocket Listen(IPEndPoint address, bool awaitsBytes);
 
-    /// <summary>Binds a socket as <see cref="Bind"/> does, and begins to listen.</summary>
+    /// <summary>
+    /// Takes an address as <see cref="Listen"/> does, but refuses connections until <see cref="ListeningSocket.Listen"/> is called.
+    /// </summary>
     /// <exception cref="SocketException">The address can't be used.</exception>
-    public ListeningSocket Listen(IPEndPoint address, bool awaitsBytes)
-    {
-        var socket = Bind(address, awaitsBytes);
-        socket.Listen();
-        return socket;
-    }
+    public abstract ListeningSocket Reserve(IPEndPoint address, bool awaitsBytes);
 
     /// <summary>Begins to serve HTTP.</summary>
     /// <exception cref="IOException">The port is in use.</exception>

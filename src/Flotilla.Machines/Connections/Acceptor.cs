@@ -15,14 +15,14 @@ namespace Flotilla.Machines.Connections;
 /// Sees each connection before the limit does, once its first bytes have arrived. Returns true to take the connection over, for example
 /// because it speaks another protocol.
 /// </param>
-/// <param name="listensLater">Only binds the address. Connections are refused until <see cref="Listen"/> is called.</param>
+/// <param name="listensLater">Only reserves the address. Connections are refused until <see cref="Listen"/> is called.</param>
 public sealed class Acceptor(IPEndPoint address, ConnectionLimit limit, Func<TcpSocket, bool>? take = null, bool listensLater = false)
     : IDisposable
 {
     private static readonly TimeSpan PauseWithoutDescriptors = TimeSpan.FromMilliseconds(100);
 
     private readonly ListeningSocket _listening = listensLater
-        ? Machine.Current.Bind(address, awaitsBytes: take is not null)
+        ? Machine.Current.Reserve(address, awaitsBytes: take is not null)
         : Machine.Current.Listen(address, awaitsBytes: take is not null);
 
     /// <summary>The address; for port 0 with the port that the system chose.</summary>

@@ -97,6 +97,8 @@ internal sealed class KernelSocket(Socket socket, IPEndPoint local, IPEndPoint r
 /// <summary>A listening socket of the kernel.</summary>
 internal sealed class KernelListener : ListeningSocket
 {
+    private const int SocketLevel = 1;
+    private const int ReuseAddress = 2;
     private const int Tcp = 6;
     private const int DeferAccept = 9;
     private const int DeferSeconds = 1;
@@ -129,7 +131,30 @@ internal sealed class KernelListener : ListeningSocket
 
     public override IPEndPoint Address { get; }
 
-    public override void Listen() => _listening.Listen(Backlog);
+    /// <summary>Keeps other sockets from binding the address while this one is not listening yet.</summary>
+    /// <remarks>
+    /// .NET sets <c>SO_REUSEADDR</c>, with which Linux lets sockets share a port until one of them listens. Clearing the option is not
+    /// enough, because Linux remembers for each port that it may be shared. It forgets that when any socket listens on the port.
+    /// </remarks>
+    public void Reserve()
+    {
+        if (OperatingSystem.IsLinux())
+        {
+            using var twin = SocketTransportOptions.CreateDefaultBoundListenSocket(Address);
+            twin.Listen();
+            SetReuse(false);
+        }
+    }
+
+    public override void Listen()
+    {
+        if (OperatingSystem.IsLinux())
+        {
+            SetReuse(true); // Without it, the closed connections of an earlier process would block the port.
+        }
+
+        _listening.Listen(Backlog);
+    }
 
     public override async ValueTask<TcpSocket?> AcceptAsync(CancellationToken cancellation)
     {
@@ -149,4 +174,7 @@ internal sealed class KernelListener : ListeningSocket
         _isClosed = true;
         _listening.Dispose();
     }
+
+    // SocketOptionName.ReuseAddress would also set SO_REUSEPORT.
+    private void SetReuse(bool reuses) => _listening.SetRawSocketOption(SocketLevel, ReuseAddress, BitConverter.GetBytes(reuses ? 1 : 0));
 }

@@ -100,7 +100,19 @@ internal sealed class RealMachine : Machine
         TaskCreationOptions.LongRunning,
         TaskScheduler.Default);
 
-    public override ListeningSocket Bind(IPEndPoint address, bool awaitsBytes) => new KernelListener(address, awaitsBytes);
+    public override ListeningSocket Listen(IPEndPoint address, bool awaitsBytes)
+    {
+        var socket = new KernelListener(address, awaitsBytes);
+        socket.Listen();
+        return socket;
+    }
+
+    public override ListeningSocket Reserve(IPEndPoint address, bool awaitsBytes)
+    {
+        var socket = new KernelListener(address, awaitsBytes);
+        socket.Reserve();
+        return socket;
+    }
 
     public override Task<IHttpListener> ServeAsync<T>(HttpPort port, IHttpApplication<T> application, CancellationToken cancellation) =>
         KestrelListener.StartAsync(port, application, cancellation);

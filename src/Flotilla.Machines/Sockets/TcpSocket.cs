@@ -52,8 +52,7 @@ public abstract class ListeningSocket
     /// <summary>The address; for port 0 with the port that the system chose.</summary>
     public abstract IPEndPoint Address { get; }
 
-    /// <summary>Begins to listen.</summary>
-    /// <exception cref="SocketException">Another socket has begun to listen on the address since this one was bound.</exception>
+    /// <summary>Begins to listen on an address that was only reserved.</summary>
     public abstract void Listen();
 
     /// <summary>Waits for the next connection. Returns null once the socket is closed.</summary>

@@ -186,7 +186,6 @@ public sealed partial class RedisServer : IAsyncDisposable
     internal RedisClient? FindClient(long id) => Clients.GetValueOrDefault(id - ClientIdBase);
 
     /// <summary>Ends the loading state, and starts to serve commands with the given services.</summary>
-    /// <exception cref="NodeFailedException">Another process has taken the Sentinel port since the start.</exception>
     public void Serve(Served served)
     {
         ArgumentNullException.ThrowIfNull(served);
@@ -290,7 +289,7 @@ public sealed partial class RedisServer : IAsyncDisposable
         catch (SocketException e)
         {
             opened.ForEach(static acceptor => acceptor.Dispose());
-            var why = DescribeFailure(address, flag, e);
+            var why = $"Redis clients can't be served on {address}: " + ListenFailures.Describe(address, $"{flag} HOST:PORT", e);
             if (!Options.IfFree || e.SocketErrorCode != SocketError.AddressAlreadyInUse)
             {
                 throw new NodeFailedException(why, e);
@@ -311,20 +310,12 @@ public sealed partial class RedisServer : IAsyncDisposable
 
     private void ListenAsSentinel()
     {
-        try
+        foreach (var acceptor in _acceptors)
         {
-            _acceptors.ForEach(static acceptor => acceptor.Listen());
+            acceptor.Listen();
+            _accepting.Add(AcceptAllAsync(acceptor, SentinelFlag));
         }
-        catch (SocketException e)
-        {
-            throw new NodeFailedException(DescribeFailure(Options.ListenAsSentinel!.Value, SentinelFlag, e), e);
-        }
-
-        _accepting.AddRange(_acceptors.Select(acceptor => AcceptAllAsync(acceptor, SentinelFlag)));
     }
-
-    private static string DescribeFailure(HostPort address, string flag, SocketException failure) =>
-        $"Redis clients can't be served on {address}: " + ListenFailures.Describe(address, $"{flag} HOST:PORT", failure);
 
     private async Task AcceptAllAsync(Acceptor acceptor, string flag)
     {

@@ -169,7 +169,14 @@ public sealed class SimulatedProcess : Machine
 
     public override Task<TcpSocket> ConnectAsync(HostPort to, TimeSpan timeout) => World.Network.ConnectAsync(this, to, timeout);
 
-    public override ListeningSocket Bind(IPEndPoint address, bool awaitsBytes) => World.Network.Bind(this, address, awaitsBytes);
+    public override ListeningSocket Listen(IPEndPoint address, bool awaitsBytes)
+    {
+        var socket = Reserve(address, awaitsBytes);
+        socket.Listen();
+        return socket;
+    }
+
+    public override ListeningSocket Reserve(IPEndPoint address, bool awaitsBytes) => World.Network.Reserve(this, address, awaitsBytes);
 
     public override Task<IHttpListener> ServeAsync<T>(HttpPort port, IHttpApplication<T> application, CancellationToken cancellation) =>
         SimulatedHttpServer<T>.StartAsync(port, application);

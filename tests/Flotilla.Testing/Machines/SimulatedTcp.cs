@@ -80,7 +80,7 @@ public sealed class SimulatedTcp(SimulatedWorld world)
         _sockets.ForEach(static socket => socket.Transmit());
     }
 
-    internal ListeningSocket Bind(SimulatedProcess process, IPEndPoint address, bool awaitsBytes)
+    internal ListeningSocket Reserve(SimulatedProcess process, IPEndPoint address, bool awaitsBytes)
     {
         var (host, port) = (process.Host, address.Port == 0 ? ++_lastPort : address.Port);
         var isOwn = address.Address.Equals(host.Address) || address.Address.Equals(IPAddress.Any) || IPAddress.IsLoopback(address.Address);

@@ -308,6 +308,9 @@ public sealed class EndingTests
 
         Assert.False(_log.Machine.WasDone(attempt, B("{a}new")));
         Assert.False(restarted.WasDone(attempt, B("{a}new")));
+
+        _log.Apply(0, Command.Put(B("{a}new"), B("later")));
+        Assert.False(_log.Machine.WasDone(attempt, B("{a}new")));
     }
 
     [Fact]

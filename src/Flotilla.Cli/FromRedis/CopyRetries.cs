@@ -25,6 +25,9 @@ internal sealed class CopyRetries(Shell shell, TimeSpan giveUpAfter)
     /// <summary>A retry budget that counts from now. The verb, such as "read" or "stored", appears in its messages.</summary>
     public RetryBudget NewBudget(string verb) => new(giveUpAfter, Time, Say, verb);
 
+    /// <summary>Waits between two attempts.</summary>
+    public Task PauseAsync() => Task.Delay(Pause, Time, Stop);
+
     /// <summary>Shows the progress of some work until it ends.</summary>
     /// <param name="doing">Words for the work.</param>
     /// <param name="total">The number of all keys; 0 if it is unknown.</param>
@@ -63,7 +66,7 @@ internal sealed class CopyRetries(Shell shell, TimeSpan giveUpAfter)
                 throw new CopyException(failure.Message, failure.Kind);
             }
 
-            await Task.Delay(Pause, Time, Stop);
+            await PauseAsync();
         }
     }
 

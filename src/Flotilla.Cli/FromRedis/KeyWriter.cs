@@ -105,19 +105,27 @@ internal sealed class KeyWriter(RedisSource source, KeyReader reader, FlotillaCl
         return deleted;
     }
 
+    // Sends one transaction of the build of the collection "target". The transaction's own key may be the collection's partial key.
     private async ValueTask<GetResult> SendAsync(
-        ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> commands, string? version, CancellationToken cancel)
+        byte[] target, ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> commands, string? version, CancellationToken cancel)
     {
-        // A write that requires a version can't take effect late.
         if (version is not null)
         {
-            return await client.SendRedisAsync(key, commands, version, cancel);
+            // Once any attempt has an answer, the version keeps the others from taking effect. Until then, one may still rename the key.
+            var conditional = await client.SendRedisAsync(key, commands, version, cancel);
+            if (conditional.Outcome is CallOutcome.Unknown or CallOutcome.Unavailable)
+            {
+                OnInDoubt?.Invoke(target);
+            }
+
+            return conditional;
         }
 
         var result = await client.SendRedisOnceAsync(key, commands, cancel);
         if (result.Outcome == CallOutcome.Unknown)
         {
             OnInDoubt?.Invoke(key.ToArray());
+            await retries.PauseAsync(); // The caller retries at once.
         }
 
         return result;
@@ -130,7 +138,8 @@ internal sealed class KeyWriter(RedisSource source, KeyReader reader, FlotillaCl
         async ValueTask BuildAsync(SourceKey key, CollectionSource collection, CancellationToken stop)
         {
             var target = source.RecordKeyOf(master.Database, key.Key);
-            var cluster = new ClusterCollections(SendAsync, round.Budget) { MaxKeyBytes = reader.MaxKeyBytes };
+            SendRedis send = (recordKey, commands, version, cancel) => SendAsync(target, recordKey, commands, version, cancel);
+            var cluster = new ClusterCollections(send, round.Budget) { MaxKeyBytes = reader.MaxKeyBytes };
             var error = await cluster.BuildAsync(collection, target, key.ExpiresAtMs, stop);
             if (error is null)
             {

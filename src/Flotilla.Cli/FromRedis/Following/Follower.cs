@@ -78,6 +78,12 @@ internal sealed class Follower(RedisUrl url, FollowOptions options)
             throw new CopyException($"{asyncShard}. Nothing was written. Switch to the mode raft until the migration is over");
         }
 
+        // Such a node may hold a write of an earlier run, whose key this run does not know.
+        if (await target.FindHungNodeAsync() is { } hungNode)
+        {
+            throw new CopyException($"{hungNode}. Nothing was written");
+        }
+
         await target.BeginAsync();
         using (_lastFeeds = await SourceFeeds.OpenAsync(url, options, retries.Stop))
         {

@@ -25,21 +25,23 @@ internal sealed class TargetCheck(FlotillaClient client, CopyRetries retries)
             ? $"shard {shard.Id} of Flotilla is in the mode async, which can lose acknowledged writes"
             : null;
 
-    /// <summary>Names a node that neither answers nor has stopped, and so may still apply an old write; null if there is none.</summary>
+    /// <summary>Names a node or router that neither answers nor has stopped, and so may still apply an old write; or null.</summary>
     public async Task<string?> FindHungNodeAsync()
     {
         foreach (var node in (await ReadStatusAsync()).Nodes.Where(static node => !node.Alive))
         {
-            if (!HostPort.TryParse(node.Http, out var address, out _))
-            {
-                continue;
-            }
-
-            var options = client.Options with { Endpoints = [address], DirectRouting = false, Timeout = client.Options.ReadAttemptTimeout };
-            using var direct = new FlotillaClient(options);
-            if (await direct.StatusAsync(retries.Stop) is { Error.Code: "timeout" })
+            if (HostPort.TryParse(node.Http, out var address, out _) && await HangsAsync(address))
             {
                 return $"node {node.Id} of Flotilla hangs, and may still apply an old write. Restart or remove it";
+            }
+        }
+
+        // The status does not list routers.
+        foreach (var endpoint in client.Options.Endpoints)
+        {
+            if (await HangsAsync(endpoint))
+            {
+                return $"the endpoint {endpoint} of Flotilla hangs, and may still forward an old write. Restart it";
             }
         }
 
@@ -67,6 +69,12 @@ internal sealed class TargetCheck(FlotillaClient client, CopyRetries retries)
         var copied = RedisDatabase.KeyOf(database, Glob.PrefixOf(match)).Span;
         var isInSameDatabase = RedisDatabase.PrefixLength(quota) == database.Length;
         return copied.StartsWith(quota) || (isInSameDatabase && quota.StartsWith(copied));
+    }
+
+    private async Task<bool> HangsAsync(HostPort address)
+    {
+        using var direct = new FlotillaClient(client.Options with { Endpoints = [address], DirectRouting = false });
+        return await direct.StatusAsync(retries.Stop) is { Error.Code: "timeout" };
     }
 
     private Task<StatusDocument> ReadStatusAsync() => retries.ReadAsync(() => client.StatusAsync(retries.Stop));

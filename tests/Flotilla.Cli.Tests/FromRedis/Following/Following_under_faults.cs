@@ -105,6 +105,19 @@ public sealed class Following_under_faults
         Assert.StartsWith("node n3 of Flotilla hangs", await check.FindHungNodeAsync(), StringComparison.Ordinal);
     }
 
+    [Fact]
+    public async Task It_does_not_begin_while_a_router_among_its_endpoints_hangs()
+    {
+        await using var flotilla = await RealCluster.StartAsync(1, shards: 1);
+        using var paused = new TcpListener(IPAddress.Loopback, 0);
+        paused.Start();
+        await using var redis = await RealRedis.StartAsync();
+        var endpoints = $"{flotilla.Nodes[0].Http},{paused.LocalEndpoint}";
+        await using var follow = new FollowRun(flotilla.Env.With(TimeProvider.System), redis.Url, "--endpoint", endpoints);
+        var refusal = (await follow.EndsAsync(1)).Err;
+        Assert.Contains($"the endpoint {paused.LocalEndpoint} of Flotilla hangs", refusal, StringComparison.Ordinal);
+    }
+
     private static string UrlOf(RealRedis redis) => $"redis://mover:pw@127.0.0.1:{redis.Port}";
 
     private static async Task PrepareAsync(RealRedis redis, string tag)

@@ -261,8 +261,13 @@ internal sealed class CopyRedisCommand : CliCommand
         }
         else
         {
-            var deleted = report.Deleted > 0 ? $", deleted {report.Deleted:N0} that only Flotilla had" : "";
-            output.WriteLine($"compared {report.Compared:N0} keys{deleted}");
+            // With --follow, the comparison may be hours old, and most deletions only repeat those of Redis.
+            if (report.Verdict is null)
+            {
+                var deleted = report.Deleted > 0 ? $", deleted {report.Deleted:N0} that only Flotilla had" : "";
+                output.WriteLine($"compared {report.Compared:N0} keys{deleted}");
+            }
+
             foreach (var (title, findings) in new[] { ("differences", report.Differences), ("can't be copied", report.NotCopied) })
             {
                 output.WriteLine($"{title}: {findings.Sum(static finding => finding.Keys):N0}");

@@ -20,4 +20,8 @@ public sealed class FleetRunTests
         string[] events = ["interrupted removal", "crash loop", "mistyped zone"];
         SeedBlock.Of(WholeRun.FirstPlacementSeed, quick: 1, full: 3, soak: 200).Pass(Coverage.Of(events));
     }
+
+    [Fact, Slow]
+    public void A_shard_can_be_recovered_if_an_uncommitted_joint_configuration_has_lost_its_new_majority() =>
+        Assert.Null(WholeRun.Run(9_000_109).Failure);
 }

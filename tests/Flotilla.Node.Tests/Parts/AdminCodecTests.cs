@@ -57,7 +57,7 @@ public sealed class AdminCodecTests
         (new SetRing(2, null), new RingAppliedReply(ChangeCode.UnderWay, null, new LogIndex(9)), new() { Code = 1, Index = 9 }),
         (new ConfirmAccess(), new AccessReply(ChangeCode.Done, null, 9), new() { AccessVersion = 9 }),
         Surveyed(SurveyedState.Leaderless, code: 0),
-        Surveyed(SurveyedState.LacksOldMajority, code: 1),
+        Surveyed(SurveyedState.LacksJointMajority, code: 1),
         Surveyed(SurveyedState.HasLeader, code: 4),
         Surveyed(SurveyedState.Starting, code: 8),
         Surveyed(SurveyedState.Unusable, code: 11),

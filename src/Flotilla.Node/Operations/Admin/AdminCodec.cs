@@ -200,7 +200,7 @@ internal static class AdminCodec
     private static ChangeCode CodeOf(SurveyedState state) => state switch
     {
         SurveyedState.Leaderless => ChangeCode.Done,
-        SurveyedState.LacksOldMajority => ChangeCode.UnderWay,
+        SurveyedState.LacksJointMajority => ChangeCode.UnderWay,
         SurveyedState.HasLeader => ChangeCode.Busy,
         SurveyedState.Unusable => ChangeCode.Refused,
         _ => ChangeCode.Unreachable,

@@ -105,7 +105,7 @@ internal sealed class RecoverShard(ClusterState cluster, PeerTransport transport
 
         NodeId[] voters = [.. survey.Survivors.Select(static replica => replica.Node).Where(route.Voters.Contains).Order()];
         var canElect = voters.Length >= Majority.Of(route.Voters.Count)
-            && !survey.Survivors.Any(static replica => replica.Log.State == SurveyedState.LacksOldMajority);
+            && !survey.Survivors.Any(static replica => replica.Log.State == SurveyedState.LacksJointMajority);
         return canElect
             ? new(
                 ChangeCode.Refused,
@@ -165,7 +165,7 @@ internal sealed class RecoverShard(ClusterState cluster, PeerTransport transport
             Survivors =
             [
                 .. replicas
-                    .Where(static replica => replica.Log.State is SurveyedState.Leaderless or SurveyedState.LacksOldMajority)
+                    .Where(static replica => replica.Log.State is SurveyedState.Leaderless or SurveyedState.LacksJointMajority)
                     .OrderByDescending(static replica => (replica.Log.LastTerm, replica.Log.LastIndex))
                     .ThenByDescending(replica => route.Voters.Contains(replica.Node)) // Among equal logs, voters come first.
                     .ThenBy(static replica => replica.Node),

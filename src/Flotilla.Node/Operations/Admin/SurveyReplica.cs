@@ -32,10 +32,13 @@ internal sealed record SurveyReplica : AdminRequest
         { MayRecover: false } => SurveyedState.Unusable,
         { IsListening: true } => SurveyedState.Starting,
         { Leader.IsNone: false } => SurveyedState.HasLeader,
-        { Level: >= FormatLevel.Placement, Configuration: { IsJoint: true, OldVoters: var old } }
-            when old.Count(cluster.IsAlive) < Majority.Of(old.Count) => SurveyedState.LacksOldMajority,
+        { Level: >= FormatLevel.Placement, Configuration: { IsJoint: true } joint }
+            when LacksMajority(joint.OldVoters, cluster) || LacksMajority(joint.Voters, cluster) => SurveyedState.LacksJointMajority,
         _ => SurveyedState.Leaderless,
     };
+
+    private static bool LacksMajority(IReadOnlyCollection<NodeId> voters, ClusterState cluster) =>
+        voters.Count(cluster.IsAlive) < Majority.Of(voters.Count);
 }
 
 /// <summary>The state of a replica, as far as it matters for a recovery.</summary>
@@ -51,10 +54,10 @@ internal enum SurveyedState
     Leaderless,
 
     /// <summary>
-    /// Like <see cref="Leaderless"/>, in a joint configuration whose old voters have lost their majority. No election can succeed, although
-    /// the routing table, which lists only the new voters, may show a majority.
+    /// Like <see cref="Leaderless"/>, in a joint configuration whose old or new voters have lost their majority. No election can succeed,
+    /// although the routing table may show a majority: it lists the old voters until that configuration is committed, and then the new.
     /// </summary>
-    LacksOldMajority,
+    LacksJointMajority,
 
     /// <summary>The replica must not become the only voter, for example because its data directory was rolled back.</summary>
     Unusable,

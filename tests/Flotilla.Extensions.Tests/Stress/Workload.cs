@@ -52,7 +52,9 @@ internal sealed class Workload(string prefix)
     /// <summary>Follows the counter, and continues from its cursor after each failure. No sum may be missing or come twice.</summary>
     public async Task WatchAsync(StressedApp app, CancellationToken stop)
     {
-        var (options, last) = (new FlotillaWatchOptions { Heartbeat = TimeSpan.FromSeconds(0.2) }, default(long?));
+        var options = new FlotillaWatchOptions { Heartbeat = TimeSpan.FromSeconds(0.2) };
+        long? last = null;
+        var history = new List<string>();
         while (true)
         {
             try
@@ -60,17 +62,18 @@ internal sealed class Workload(string prefix)
                 await foreach (var change in app.Database.WatchAsync(Counter, options, stop))
                 {
                     options = options with { From = change.Cursor };
+                    history.Add($"{change.Kind} {change.Version} {change.Cursor}");
                     if (change.Kind == FlotillaChangeKind.Put)
                     {
                         var sum = long.Parse(change.Value.Memory.Span);
-                        Assert.Equal(last + 1 ?? sum, sum);
+                        Assert.True(last is null || sum == last + 1, $"{sum} follows {last}: {string.Join(", ", history.TakeLast(12))}");
                         last = sum;
                     }
                 }
             }
             catch (FlotillaException failure) when (failure.Outcome == CallOutcome.Unavailable)
             {
-                continue;
+                history.Add(failure.Code);
             }
         }
     }

@@ -212,6 +212,39 @@ public sealed class AccessTests
         Assert.Equal(ChangeCode.Done, (await cluster[2].Access.ReplaceAsync(0, Bytes("v1"), Timeout)).Code);
     }
 
+    [SimulatedTheory(Seeds = "1"), InlineData(true), InlineData(false)]
+    public async Task A_router_drops_a_change_that_a_recovery_has_lost(bool hearsOnlyOfNextChange)
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        var (leader, second, survivor) = cluster.Roles();
+        var (process, host) = await cluster.StartRouterAsync();
+        var router = WholeNode.In(process, host.Access);
+        Assert.Equal(ChangeCode.Done, (await leader.Access.ReplaceAsync(0, Bytes("first"), Timeout)).Code);
+        await Claim.PassAsync(0.1);
+        cluster.World.Network.Partition(survivor.Host, leader.Host);
+        cluster.World.Network.Partition(survivor.Host, second.Host);
+        Assert.Equal(ChangeCode.Done, (await leader.Access.ReplaceAsync(1, Bytes("lost"), Timeout)).Code);
+        await Claim.WithinAsync(News, () => Present(router) == (2, "lost"), "the router has heard of the change");
+
+        await Task.WhenAll(leader.KillAsync(), second.KillAsync());
+        if (hearsOnlyOfNextChange)
+        {
+            cluster.World.Network.Partition(survivor.Host, process.Host);
+        }
+
+        await Claim.PassAsync(4);
+        await survivor.Changes.RecoverAsync(new ShardId(1), confirmed: true, Timeout).EndsAsync(ChangeCode.Done);
+        if (!hearsOnlyOfNextChange)
+        {
+            await Claim.WithinAsync(2, () => Present(router) == (1, "first"), "the router goes back");
+        }
+
+        // Of two pages with one version, gossip prefers the one with the higher bytes, which is the lost one.
+        Assert.Equal(ChangeCode.Done, (await survivor.Access.ReplaceAsync(1, Bytes("kept"), Timeout)).Code);
+        cluster.World.Network.HealAll();
+        await Claim.WithinAsync(5, () => Present(router) == (2, "kept"), "the router has the next change");
+    }
+
     /// <summary>Returns the <c>IAccess</c> of every running node, and of a new router that knows only the last node at first.</summary>
     private static async Task<IAccess[]> AllAsync(SimulatedCluster cluster)
     {

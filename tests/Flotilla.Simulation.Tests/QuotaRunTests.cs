@@ -15,5 +15,8 @@ public sealed class QuotaRunTests
     }
 
     [Fact, Slow]
+    public void A_router_lists_no_quota_that_a_recovery_has_lost() => Assert.Null(WholeRun.Run(10_000_172).Failure);
+
+    [Fact, Slow]
     public void The_counts_are_exact_after_a_report_that_overlaps_a_change_of_leader() => Assert.Null(WholeRun.Run(18_001_107).Failure);
 }

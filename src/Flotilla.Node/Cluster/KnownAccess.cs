@@ -52,8 +52,8 @@ internal sealed class KnownAccess
     public void LearnOfNone() => Adopt(AccessPages.Empty, isKnown: true);
 
     /// <summary>
-    /// The data directory was found to belong to another process, and perhaps to another cluster. So the next news replace the document,
-    /// whatever its version.
+    /// Lets the next news replace the document, whatever its version. That is needed if the data directory was found to belong to another
+    /// process, and perhaps to another cluster, and for <see cref="LostUsers"/>.
     /// </summary>
     public void Forget()
     {

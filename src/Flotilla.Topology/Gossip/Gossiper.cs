@@ -58,6 +58,12 @@ public sealed class Gossiper
     /// <summary>All known items.</summary>
     public GossipTable Table { get; private set; }
 
+    /// <summary>Whether this process is a router.</summary>
+    public bool IsRouter => _options.Self is null;
+
+    /// <summary>Drops the pages of users and permissions. The next exchange brings those that the peer has.</summary>
+    public void ForgetUsers() => Table = GossipTable.Empty.Merge([.. Table.Shards, .. Table.Nodes], out _);
+
     /// <summary>The other known nodes, in order. This process connects to them.</summary>
     public IEnumerable<NodeRecord> Others() => Table.Nodes.Select(n => n.Record).Where(n => n.Node != _options.Self);
 

@@ -129,7 +129,8 @@ internal sealed class FaultyProxy : IDisposable
             var (fault, strikes) = (_fault, Next(3) == 0);
             if (fault == NetworkFault.Reset && strikes)
             {
-                await to.SendAsync(chunk.AsMemory(0, Next(chunk.Length)));
+                // TCP delivers no bytes that follow lost ones.
+                await to.SendAsync(chunk.AsMemory(0, link.IsSilent ? 0 : Next(chunk.Length)));
                 return;
             }
 

@@ -13,4 +13,8 @@ public sealed class TransferRunTests
         string[] events = ["strike at a stream", "strike at a move", "damaged chunk of a stream", "damaged chunk of a move"];
         SeedBlock.Of(WholeRun.FirstTransferSeed, quick: 1, full: 9, soak: 200).Pass(Coverage.Of(events));
     }
+
+    [Fact, Slow]
+    public void A_watch_that_starts_while_slots_move_gets_the_events_of_each_key_in_order() =>
+        Assert.Null(WholeRun.Run(8_000_020).Failure);
 }

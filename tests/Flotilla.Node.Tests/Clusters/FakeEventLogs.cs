@@ -32,6 +32,9 @@ internal sealed class FakeEventLogs : IWatchSources
     /// <summary>A shard in a register mode: it delivers no further events.</summary>
     public ShardId InRegisters { get; set; }
 
+    /// <summary>Called when a shard has said where its events end.</summary>
+    public Action<ShardId>? EndReported { get; set; }
+
     public int Requests { get; private set; }
 
     public int FreezesRequested { get; private set; }
@@ -83,7 +86,9 @@ internal sealed class FakeEventLogs : IWatchSources
         var log = _logs[route.Shard];
         if (pull.Kind == PullKind.End)
         {
-            return new WatchReply(InRegisters == route.Shard ? PullCode.InRegisters : PullCode.Ok, EndOf(route.Shard), []);
+            var end = new WatchReply(InRegisters == route.Shard ? PullCode.InRegisters : PullCode.Ok, EndOf(route.Shard), []);
+            EndReported?.Invoke(route.Shard);
+            return end;
         }
 
         if (pull.Kind == PullKind.Freeze)

@@ -42,6 +42,27 @@ public sealed class WatchOrderTests
         Assert.Equal(EventPosition.Zero, positions[1].At);
     }
 
+    [SimulatedTheory(Seeds = "1..5"), InlineData(1), InlineData(2)]
+    public async Task A_new_watch_does_not_start_before_a_freeze_and_after_its_notice(int roundWithMove)
+    {
+        var shards = new FakeEventLogs();
+        var reports = 0;
+        shards.EndReported = reporter =>
+        {
+            // The move happens between the two reports of one round, and leads from the shard that has answered first.
+            if (++reports == (2 * roundWithMove) - 1)
+            {
+                shards.Put(reporter, "k", 1, 6);
+                shards.Add(reporter, ShardEventKind.Frozen, move: 5);
+                shards.Add(reporter == One ? Two : One, ShardEventKind.Came, source: reporter, move: 5);
+            }
+        };
+        var starts = new WatchStarts(shards.Cluster, shards, TimeSpan.FromSeconds(5));
+        var start = (await starts.FindAsync(new WatchRequest(default, From: null), CancellationToken.None)).Position!;
+        Assert.Equal((shards.EndOf(One), shards.EndOf(Two)), (start.Of(One).At, start.Of(Two).At));
+        Assert.NotEqual(EventPosition.Zero, start.Of(One).At);
+    }
+
     [SimulatedFact]
     public async Task Two_shards_that_give_each_other_slots_do_not_wait_for_each_other_for_ever()
     {

@@ -89,7 +89,7 @@ internal sealed class CurrentFeed(ClusterState cluster, IWatchSources sources, W
         await StopAsync(previous);
         try
         {
-            var start = await starts.FindAsync(new WatchRequest(default, From: null), cancellation);
+            var start = await starts.FindEndAsync(cancellation);
             return start.Position is { } now ? new EventFeed(cluster, sources, now, maxQueuedBytes, log) : null;
         }
         catch (OperationCanceledException)

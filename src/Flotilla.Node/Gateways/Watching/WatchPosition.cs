@@ -100,7 +100,8 @@ internal sealed class WatchPosition : WatchMark
         return union;
     }
 
-    private ShardPosition Of(ShardId shard) =>
+    /// <summary>The position in one shard.</summary>
+    public ShardPosition Of(ShardId shard) =>
         IndexOf(shard) is >= 0 and var index ? _shards[index] : new ShardPosition(shard, null, EventPosition.Zero);
 
     private int IndexOf(ShardId shard) => _shards.AsSpan().BinarySearch(new ByShard(shard));

@@ -27,10 +27,44 @@ internal sealed class WatchStarts(ClusterState cluster, IWatchSources sources, T
     private readonly Turns _readAheadTurns = new(64);
 
     /// <summary>Finds the start of a watch, within the timeout of a request.</summary>
+    /// <remarks>
+    /// The shards report their ends at different times. If a slot moves in between, the start may lie before the last events of the old
+    /// owner, but after the notice that makes the watch read those first. So a new watch asks again, until no shard has accepted slots
+    /// between two rounds. Every slot that a shard has then was frozen at its old owner before the last round began.
+    /// </remarks>
     /// <exception cref="OperationCanceledException">Cancelled.</exception>
     public async ValueTask<WatchStart> FindAsync(WatchRequest request, CancellationToken cancellation)
     {
-        var search = new Search(request, NodeClock.Now.PlusMs(timeout.TotalMilliseconds), cancellation);
+        var search = NewSearch(request, cancellation);
+        var start = await FindOnceAsync(search);
+        while (request.From is null && start.Position is { Shards.Count: > 1 } earlier)
+        {
+            start = await FindOnceAsync(search);
+            if (start.Position is not { } later || await IsFreeOfArrivalsAsync(earlier, later, search))
+            {
+                break;
+            }
+
+            if (search.MsLeft <= 0)
+            {
+                return Refused(WatchOutcome.NoQuorum, "no event was missed, try again: slots kept moving while the watch was starting");
+            }
+        }
+
+        return start;
+    }
+
+    /// <summary>Finds a position after all events so far. It is not fit as the start of a client's watch.</summary>
+    /// <exception cref="OperationCanceledException">Cancelled.</exception>
+    public ValueTask<WatchStart> FindEndAsync(CancellationToken cancellation) =>
+        FindOnceAsync(NewSearch(new WatchRequest(default, From: null), cancellation));
+
+    private Search NewSearch(WatchRequest request, CancellationToken cancellation) =>
+        new(request, NodeClock.Now.PlusMs(timeout.TotalMilliseconds), cancellation);
+
+    private async ValueTask<WatchStart> FindOnceAsync(Search search)
+    {
+        var request = search.Request;
         var table = await CompleteTableAsync(search);
         if (!table.IsComplete)
         {
@@ -133,6 +167,15 @@ internal sealed class WatchStarts(ClusterState cluster, IWatchSources sources, T
         return search.Request.From is null ? At(table, ends) : await ResumeAsync(table, cursor, ends, search);
     }
 
+    /// <summary>Whether it is certain that no shard has accepted slots between two positions.</summary>
+    private async Task<bool> IsFreeOfArrivalsAsync(WatchPosition earlier, WatchPosition later, Search search)
+    {
+        var ranges = later.Shards.Where(end => !earlier.HasReached(in end))
+            .Select(end => new UnreadEvents(end.Route!, earlier.Of(end.Shard).At, end.At)).ToList();
+        var readAhead = await ReadAheadAsync(ranges, search);
+        return Array.TrueForAll(readAhead, static read => read is { Code: PullCode.Ok, Arrivals: [] });
+    }
+
     /// <summary>Starts at a cursor, unless the watch can't continue from there without a gap, or not now.</summary>
     private async Task<WatchStart> ResumeAsync(RoutingTable table, Cursor cursor, List<ShardPosition> ends, Search search)
     {
@@ -154,9 +197,7 @@ internal sealed class WatchStarts(ClusterState cluster, IWatchSources sources, T
             return Compacted($"The cursor is past the end of shard {pastEnd.Route.Shard}'s log: this is not the data that was watched.");
         }
 
-        using var turn = await _readAheadTurns.TakeAsync(search.Cancellation);
-        var bytesPerShard = CatchUp.PlanOf(search.Request).BytesPerShard(ranges.Count);
-        var readAhead = await Task.WhenAll(ranges.Select(range => ReadAheadAsync(range, bytesPerShard, search)));
+        var readAhead = await ReadAheadAsync(ranges, search);
         foreach (var (range, (code, arrivals)) in ranges.Zip(readAhead))
         {
             var shard = range.Route.Shard;
@@ -186,6 +227,13 @@ internal sealed class WatchStarts(ClusterState cluster, IWatchSources sources, T
         var stillOver = cursor.Over.Intersect(moveSources.Concat(cursor.Over.OrderDescending().Take(MaxRetiredInCursor)));
         var unfinished = ranges.Select(static range => ShardPosition.In(range.Route, range.From));
         return At(table, unfinished.Concat(stillOver.Select(ShardPosition.Over)));
+    }
+
+    private async Task<(PullCode Code, List<ShardEvent> Arrivals)[]> ReadAheadAsync(List<UnreadEvents> ranges, Search search)
+    {
+        using var turn = await _readAheadTurns.TakeAsync(search.Cancellation);
+        var bytesPerShard = CatchUp.PlanOf(search.Request).BytesPerShard(ranges.Count);
+        return await Task.WhenAll(ranges.Select(range => ReadAheadAsync(range, bytesPerShard, search)));
     }
 
     /// <summary>

@@ -107,7 +107,7 @@ internal sealed class Watches : IWatches
     {
         try
         {
-            var end = await _starts.FindAsync(new WatchRequest(default, From: null), cancellation);
+            var end = await _starts.FindEndAsync(cancellation);
             return end.Position;
         }
         catch (OperationCanceledException) when (cancellation.IsCancellationRequested)

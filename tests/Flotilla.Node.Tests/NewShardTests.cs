@@ -33,4 +33,26 @@ public sealed class NewShardTests
         Assert.Contains("no majority", answer.Detail, StringComparison.Ordinal);
         Assert.Single(cluster[0].Gateway.Status.Shards);
     }
+
+    [SimulatedFact]
+    public async Task A_router_adds_no_shard_at_a_node_that_the_other_nodes_cannot_reach()
+    {
+        var cluster = await SimulatedCluster.StartAsync(nodes: 3, shards: 1);
+        var (process, router) = await cluster.StartRouterAsync();
+        var (_, partitioned, _) = cluster.Roles();
+        await Claim.PassAsync(1);
+        cluster.Isolate(Array.IndexOf(cluster.Nodes(), partitioned));
+
+        var refusal = await AddShardAsync();
+        Assert.Equal(ChangeCode.Unreachable, refusal.Code);
+        Assert.False(refusal.IsInDoubt);
+        Assert.Contains("no majority", refusal.Detail, StringComparison.Ordinal);
+        Assert.Single(partitioned.Gateway.Status.Shards);
+
+        cluster.World.Network.HealAll();
+        var answer = await AddShardAsync();
+        Assert.Equal(ChangeCode.Done, answer.Code);
+
+        Task<ShardAnswer> AddShardAsync() => process.Enter(() => router.Changes.AddShardAsync(new ShardId(2), partitioned.Rpc));
+    }
 }

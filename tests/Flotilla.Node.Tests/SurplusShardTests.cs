@@ -46,7 +46,9 @@ public sealed class SurplusShardTests
     {
         await Claim.PassAsync(1);
         var adding = cluster[node].Changes.AddShardAsync(new ShardId(2), cluster[node].Http);
-        await Claim.PassAsync(0.004);
+
+        // The node asks twice, to choose a node and to create the shard, and reads the replies 5 ms later each time.
+        await Claim.PassAsync(0.009);
         cluster.Isolate(node);
         Assert.Equal(ChangeCode.Done, (await adding).Code);
     }

@@ -12,9 +12,7 @@ internal sealed record CreateShard(NodeId Node) : AdminRequest
     public override Receiver Receiver => Receiver.Node;
 
     /// <inheritdoc/>
-    public override Task<AdminReply> HandleAsync(AdminContext context) => Task.FromResult(Create(context));
-
-    private AdminReply Create(AdminContext context)
+    public override async Task<AdminReply> HandleAsync(AdminContext context)
     {
         var cluster = context.Cluster;
         var shard = context.Shard;
@@ -28,9 +26,12 @@ internal sealed record CreateShard(NodeId Node) : AdminRequest
             return new(ChangeCode.OtherShard, $"Node {Node} was started for shard {only} only. Start another node for shard {shard}.");
         }
 
+        var reachesMajority = await context.Services.Gossip.Comparisons.CatchUpAsync();
+
         // The sender has checked the number too, but may know less than this node. If this node has itself created the shard,
         // the request is a retry, and is not refused.
-        if (cluster.Table.Of(shard) is { } known && known.Hosted?.Genesis.Voters.Contains(Node) != true)
+        var known = cluster.Table.Of(shard);
+        if (known is not null && known.Hosted?.Genesis.Voters.Contains(Node) != true)
         {
             return new(ChangeCode.Refused, AddShard.ExistsAlready(known));
         }
@@ -38,6 +39,13 @@ internal sealed record CreateShard(NodeId Node) : AdminRequest
         if (cluster.IsRetired(shard))
         {
             return new(ChangeCode.Refused, AddShard.WasRemoved(shard));
+        }
+
+        // The sender may reach this node although the other nodes don't. They would not learn of the shard, and could remove this
+        // node together with the shard's only replica.
+        if (known is null && !reachesMajority)
+        {
+            return new(ChangeCode.Unreachable, $"Node {Node} reaches no majority of any shard, so it can't create shard {shard} now.");
         }
 
         return context.Services.Replicas.Host.Create(shard) is null

@@ -7,8 +7,9 @@ namespace Flotilla.Node.Tests;
 /// <summary>The checkpoints of the shards on one event loop share a file (docs/internals/storage.md#checkpoints).</summary>
 public sealed class SharedCheckpointTests
 {
-    private const int Clients = 8;
-    private const int BatchesPerClient = 2;
+    // One batch of each client must fit the loop's inbox of 3 MiB, or the node may refuse puts.
+    private const int Clients = 3;
+    private const int BatchesPerClient = 5;
     private const int PutsPerBatch = 800;
     private const int Keys = Clients * BatchesPerClient * PutsPerBatch;
 

@@ -2,7 +2,7 @@
 rem Runs the flotilla command on Windows; builds it first if what it is built from has changed.
 setlocal EnableExtensions DisableDelayedExpansion
 set "work=%~dp0artifacts\launcher"
-set "program=%~dp0src\Flotilla.Cli\bin\Release\net10.0\flotilla.dll"
+set "program=%~dp0src\Flotilla.Cli\bin\Release\net11.0\flotilla.dll"
 set "sources=%work%\sources-%random%-%time:~-2%.txt"
 
 rem In our own folder, since the global.json of the caller's may ask for another SDK.
@@ -29,7 +29,7 @@ if "%errorlevel%"=="0" exit /b 0
 :build
 call dotnet --version > nul 2>&1
 if not "%errorlevel%"=="0" (
-    echo flotilla: the .NET 10 SDK is needed to build it: https://dotnet.microsoft.com/download/dotnet/10.0 1>&2
+    echo flotilla: the .NET 11 SDK is needed to build it: https://dotnet.microsoft.com/download/dotnet/11.0 1>&2
     exit /b 1
 )
 echo building flotilla, which takes about a minute the first time ... 1>&2

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the console's page from console/ into src/Flotilla.Server/Console/page, where it is committed. Needs npm.
+# Builds the console's page from console/ into src/Flotilla.Server/Console/page, where it is committed. Needs Node.js 26.
 #   --check   fails if the sources break a rule of console/biome.json, or if the committed files are not what they give
 #   --test    runs the browser tests against clusters in a network of their own; needs Chromium
 #   --browser prints the path of the Chromium that they use; CHROMIUM names another
@@ -17,32 +17,19 @@ find_browser() {
     done
 }
 
-has_recent_node() { node -e 'process.exit(process.features.require_module ? 0 : 1)' 2> /dev/null; }
-
-choose_node() {
-    local package architecture
-    ! has_recent_node || return 0
-    dotnet restore runtime/Runtime.proj -v quiet -nodeReuse:false || return
-    package=$(dotnet msbuild runtime/Runtime.proj -getProperty:PkgMicrosoft_Playwright)
-    architecture=$(uname -m | sed 's/x86_64/x64/; s/aarch64/arm64/')
-
-    # Only Debian's own Node.js knows where Debian's npm has its modules.
-    export PATH=$package/.playwright/node/linux-$architecture:$PATH NODE_PATH=/usr/share/nodejs
-    has_recent_node
-}
+has_recent_node() { node -e 'process.exit(parseInt(process.versions.node) >= 26 ? 0 : 1)' 2> /dev/null; }
 
 install_modules() { [ node_modules -nt package-lock.json ] || { npm ci --silent --no-audit && touch node_modules; }; }
 
 prepare_build() {
-    choose_node || { echo "console.sh: this needs Node.js 20.19, or 22.12 or later" >&2; exit 1; }
+    has_recent_node || { echo "console.sh: this needs Node.js 26 or later" >&2; exit 1; }
     install_modules
 }
 
 run_tests() {
     CHROMIUM=$(find_browser) || skip Chromium "install chromium, or set CHROMIUM to its path"
     export CHROMIUM
-    needs npm
-    choose_node || skip "a recent Node.js" "install version 22.12 or later"
+    has_recent_node || skip "Node.js 26 or later" "install it, with npm"
     install_modules || skip "the packages of npm" "run npm ci in console/, which says why they can't be had"
     ../flotilla --version > /dev/null
     apart ../scripts/console.sh

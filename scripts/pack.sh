@@ -50,7 +50,7 @@ echo "{\"solution\":{\"path\":\"../Flotilla.slnx\",\"projects\":[${projects//$'\
 echo "packing"
 ! $builds || dotnet build artifacts/packages.slnf -c Release -v quiet -nodeReuse:false -p:RunAnalyzers=false
 notices=$PWD/artifacts/THIRD-PARTY-NOTICES.txt
-python3 scripts/release/notices.py src/Flotilla.Cli/bin/Release/net10.0 > "$notices"
+python3 scripts/release/notices.py src/Flotilla.Cli/bin/Release/net11.0 > "$notices"
 dotnet pack artifacts/packages.slnf -c Release -v quiet --no-build -p:Notices="$notices" \
     -p:PackageOutputPath="$PWD/artifacts/packages" -p:PackageVersion="$version" -p:ReleasedPackages="$baseline" -nodeReuse:false
 echo "version $version in artifacts/packages:"

@@ -76,9 +76,9 @@ build_patched() {
 # run PROGRAM ARGUMENT…: runs a copy of the program that has the patched assemblies. Most runs are too short for a second compilation.
 run() {
     local bin=$scratch/tree/tests/$1/bin/Release project
-    rm -rf "$bin/patched" && cp -r "$bin/net10.0" "$bin/patched"
+    rm -rf "$bin/patched" && cp -r "$bin/net11.0" "$bin/patched"
     for project in "${projects[@]}"; do
-        cp "$scratch/tree/src/$project/bin/Release/net10.0/$project".{dll,pdb} "$bin/patched"
+        cp "$scratch/tree/src/$project"/bin/Release/net*/"$project".{dll,pdb} "$bin/patched"
     done
     : > "$log"
     (cd "$scratch/tree" && DOTNET_TieredCompilation=0 exec timeout --foreground 1800 dotnet exec "$bin/patched/$1.dll" "${@:2}") \

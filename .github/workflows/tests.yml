@@ -21,6 +21,9 @@ jobs:
       - uses: actions/setup-dotnet@v4
         with:
           global-json-file: global.json
+      - uses: actions/setup-node@v4
+        with:
+          node-version-file: console/package.json
       - run: scripts/test.sh --analyzers
       - if: ${{ !cancelled() }}
         run: .ci/checks

@@ -28,6 +28,9 @@ jobs:
       - uses: actions/setup-dotnet@v4
         with:
           global-json-file: global.json
+      - uses: actions/setup-node@v4
+        with:
+          node-version-file: console/package.json
       - uses: mamba-org/setup-micromamba@v2 # For the object store.
         with:
           init-shell: none

@@ -25,6 +25,6 @@ until grep -qs Ctrl-C "$data/cluster.log"; do
     sleep 0.2
 done
 
-dotnet Shop/bin/Debug/net10.0/Shop.dll --contentRoot "$PWD/Shop" --urls http://127.0.0.1:5000 &
+dotnet Shop/bin/Debug/net11.0/Shop.dll --contentRoot "$PWD/Shop" --urls http://127.0.0.1:5000 &
 started+=("$!")
 wait "$!"

@@ -16,14 +16,17 @@ if [ "${2:-}" = --machine-code ]; then
 fi
 if [ ! -e "$folder/complete" ]; then
     rm -rf "$folder" && mkdir -p "$folder"
-    git archive "$hash" | tar x -C "$folder"
+
+    # An earlier commit may ask for an SDK and a runtime that are not installed. It gets the present ones, whose warnings are no errors.
+    git archive "$hash" | tar x -C "$folder" --exclude=global.json
 
     # The compiler's server outlives the build, so it must not hold the caller's streams.
     if ! (cd "$folder" && dotnet build src/Flotilla.Cli -c Release -nologo -v quiet -nodeReuse:false -p:MachineCode=$machine_code \
-        -p:RunAnalyzers=false -p:GenerateDocumentationFile=false) > "$folder/build.log" 2>&1 < /dev/null; then
+        -p:RunAnalyzers=false -p:GenerateDocumentationFile=false -p:RollForward=Major -p:TreatWarningsAsErrors=false) \
+        > "$folder/build.log" 2>&1 < /dev/null; then
         tail -n 20 "$folder/build.log" >&2
         exit 1
     fi
     touch "$folder/complete"
 fi
-echo "$folder/src/Flotilla.Cli/bin/Release/net10.0/flotilla.dll"
+echo "$folder"/src/Flotilla.Cli/bin/Release/net*/flotilla.dll

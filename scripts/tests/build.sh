@@ -25,7 +25,7 @@ for what; do
     esac
 done
 
-command -v dotnet > /dev/null || fail "the .NET 10 SDK is missing: https://dotnet.microsoft.com/download/dotnet/10.0"
+command -v dotnet > /dev/null || fail "the .NET 11 SDK is missing: https://dotnet.microsoft.com/download/dotnet/11.0"
 dotnet --version > /dev/null 2>&1 || fail "no .NET SDK that global.json accepts: $(dotnet --list-sdks | tr '\n' ' ')"
 
 mkdir -p artifacts/tests artifacts/launcher

@@ -12,4 +12,4 @@ options=("${@:2}")
 
 # This file has the name and the time of each test.
 [ -z "${TEST_STEP:-}" ] || options+=(-xml "artifacts/tests/$TEST_STEP.xml")
-exec dotnet exec "tests/Flotilla.$1.Tests/bin/Release/net10.0/Flotilla.$1.Tests.dll" "${options[@]}"
+exec dotnet exec "tests/Flotilla.$1.Tests/bin/Release/net11.0/Flotilla.$1.Tests.dll" "${options[@]}"

@@ -74,11 +74,10 @@ internal static class Application
     }
 
     /// <summary>All commands, in the order that help shows.</summary>
-    public static RootCommand MakeRoot()
+    public static Command MakeRoot()
     {
-        var root = new RootCommand("Flotilla: a sharded, strongly consistent key-value store.");
-        root.Options.Clear();
-        root.Directives.Clear();
+        // A RootCommand would take the name under which the process was started. That may also be a command, such as "worker".
+        var root = new Command("flotilla", "Flotilla: a sharded, strongly consistent key-value store.");
 
         // Only these two spellings: `/h` and `-?` may be keys or values.
         root.Add(new HelpOption("--help", "-h") { Description = "Shows help", Recursive = true });
@@ -111,7 +110,7 @@ internal static class Application
         }
 
         var parse = Parse(arguments);
-        var root = (RootCommand)parse.RootCommandResult.Command;
+        var root = parse.RootCommandResult.Command;
         var commands = root.Subcommands.OfType<CliCommand>().ToList();
         switch (parse.Action)
         {
@@ -173,7 +172,7 @@ internal static class Application
     /// <summary>The version of this program.</summary>
     private static string Version => typeof(Application).Assembly.GetName().Version?.ToString(3) ?? "0.0.0";
 
-    private static async Task<int> RefuseAsync(ParseResult parse, RootCommand root, IReadOnlyList<string> arguments, Shell shell)
+    private static async Task<int> RefuseAsync(ParseResult parse, Command root, IReadOnlyList<string> arguments, Shell shell)
     {
         var command = parse.CommandResult.Command;
         if (ReferenceEquals(command, root))

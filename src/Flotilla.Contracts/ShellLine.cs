@@ -74,7 +74,7 @@ internal static class ShellLine
         return needsQuotes ? $"'{word.Replace("'", "'\\''", StringComparison.Ordinal)}'" : word;
     }
 
-    // The launcher script builds into src/Flotilla.Cli/bin/Release/net10.0, five levels below the root of the clone.
+    // The launcher script builds into src/Flotilla.Cli/bin/Release/net11.0, five levels below the root of the clone.
     private static bool IsInClone(string programFolder)
     {
         var root = Path.GetFullPath(Path.Combine(programFolder, "../../../../.."));

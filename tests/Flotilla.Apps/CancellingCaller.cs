@@ -41,6 +41,7 @@ internal static class CancellingCaller
                     break;
                 default:
                     var tasks = Tasks();
+                    ForgetContinuations();
                     GC.Collect();
                     GC.WaitForPendingFinalizers();
                     EmptyBufferPool();
@@ -58,6 +59,16 @@ internal static class CancellingCaller
         for (var size = 16; size <= 4 << 20; size *= 2)
         {
             _ = ArrayPool<byte>.Shared.Rent(size);
+        }
+    }
+
+    // For a debugger the runtime also keeps the times of continuations. Some entries stay, with all that their methods refer to.
+    private static void ForgetContinuations()
+    {
+        var times = (Dictionary<object, long>?)typeof(Task).GetField("s_runtimeAsyncContinuationTimestamps", Hidden)!.GetValue(null) ?? [];
+        lock (times)
+        {
+            times.Clear();
         }
     }
 

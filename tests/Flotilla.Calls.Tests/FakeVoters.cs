@@ -15,7 +15,7 @@ namespace Flotilla.Calls.Tests;
 internal sealed class FakeVoters : IFakeReplicas
 {
     private FakeRoute _route = RouteOf(1);
-    private readonly Dictionary<string, (Version Version, string Value)> _registers = [];
+    private readonly Dictionary<string, (Version Version, string Value)> _registers = [with(StringComparer.Ordinal)];
     private ulong _counter;
     private uint _modeEpoch = 1;
 

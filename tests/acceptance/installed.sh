@@ -62,7 +62,7 @@ serve() {
     local pid
     ASPNETCORE_URLS=http://127.0.0.1:5000 ConnectionStrings__flotilla=127.0.0.1:8001 ASPIRE_ALLOW_UNSECURED_TRANSPORT=true \
         ASPIRE_DASHBOARD_OTLP_ENDPOINT_URL=http://127.0.0.1:5001 ASPIRE_DASHBOARD_TELEMETRY_OPTOUT=true ASPIRE_VERSION_CHECK_DISABLED=true \
-        dotnet "samples/$1/bin/Debug/net10.0/$1.dll" > "samples/$1/log" 2>&1 < /dev/null &
+        dotnet "samples/$1/bin/Debug/net11.0/$1.dll" > "samples/$1/log" 2>&1 < /dev/null &
     pid=$!
     pids+=("$pid")
     until_true "the sample $1 listens" curl -s http://127.0.0.1:5000/nothing
@@ -73,14 +73,14 @@ serve() {
 
 # run SAMPLE FILE [ARGUMENT]: it prints what that file of its folder has.
 run() {
-    step "dotnet samples/$1/bin/Debug/net10.0/$1.dll ${3:-}"
+    step "dotnet samples/$1/bin/Debug/net11.0/$1.dll ${3:-}"
     [ "$code" -eq 0 ] && [ "$said" = "$(< "samples/$1/$2")" ] || fail "the sample $1 prints something else"
 }
 
 # run_with_logs SAMPLE: each line of its file "prints-among" must begin a line of its output, which also has the logs of libraries.
 run_with_logs() {
     local expected
-    step "timeout $timeout_s dotnet samples/$1/bin/Debug/net10.0/$1.dll"
+    step "timeout $timeout_s dotnet samples/$1/bin/Debug/net11.0/$1.dll"
     [ "$code" -eq 0 ] || fail "the sample $1 exited with code $code"
     while read -r expected; do
         [[ $'\n'$said == *$'\n'"$expected"* ]] || fail "the sample $1 did not print '$expected'"
@@ -89,7 +89,7 @@ run_with_logs() {
 
 # run_tests SAMPLE: runs an xUnit project, which must have tests, and all of them must pass.
 run_tests() {
-    step "dotnet samples/$1/bin/Debug/net10.0/$1.dll -noColor"
+    step "dotnet samples/$1/bin/Debug/net11.0/$1.dll -noColor"
     [ "$code" -eq 0 ] && [[ $said =~ Total:\ [1-9] ]] || fail "the tests of the sample $1 did not pass"
 }
 
@@ -112,7 +112,7 @@ use_shop() {
     until_true "the shop is healthy" prints "curl -s http://127.0.0.1:5000/health" Healthy
     run_commands 7< <(grep '^curl ' "$shop/README.md")
     stop TERM
-    step "dotnet $shop/Shop.Tests/bin/Debug/net10.0/Shop.Tests.dll -noColor"
+    step "dotnet $shop/Shop.Tests/bin/Debug/net11.0/Shop.Tests.dll -noColor"
     [ "$code" -eq 0 ] && [[ $said =~ Total:\ [1-9] ]] || fail "the tests of the shop did not pass"
 }
 

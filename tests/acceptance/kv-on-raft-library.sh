@@ -110,7 +110,7 @@ rpc() {
 
 # Instead of compiling the same sources again, the checkout's build takes the program that ./flotilla has built in the work tree.
 reuse_build() {
-    local program=src/Flotilla.Cli/bin/Release/net10.0
+    local program=src/Flotilla.Cli/bin/Release/net11.0
     "$root/flotilla" --version > /dev/null
     DOTNET_ROOT=${DOTNET_ROOT:-$(dirname -- "$(readlink -f -- "$(command -v dotnet)")")}
     export DOTNET_ROOT PATH=$PWD/stand-in:$PATH

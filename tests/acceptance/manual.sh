@@ -31,7 +31,7 @@ if [ "$(awk '{ print $3 }' /proc/self/uid_map)" = 1 ]; then
 fi
 
 # A release of the program that is built already, and so without the runtime. tests/release/debian.sh takes a real one.
-PACKAGE_VERSION=0 scripts/release/package.sh "$root/src/Flotilla.Cli/bin/Release/net10.0" "$(dpkg --print-architecture)" \
+PACKAGE_VERSION=0 scripts/release/package.sh "$root/src/Flotilla.Cli/bin/Release/net11.0" "$(dpkg --print-architecture)" \
     artifacts/release --quick
 
 # What must happen before the commands under a heading, so that they make sense.

@@ -25,7 +25,7 @@ fi
 ip link set lo up
 timeout_s=60
 work=$(mktemp -d)
-flotilla=(dotnet src/Flotilla.Cli/bin/Release/net10.0/flotilla.dll)
+flotilla=(dotnet src/Flotilla.Cli/bin/Release/net11.0/flotilla.dll)
 . scripts/shared/launch-node.sh
 declare -A nodes=() input=() output=()
 clients=()

@@ -2,7 +2,7 @@
 # Both commands of the README in a minimal Debian 12 that has only the .NET SDK and the libraries that it needs. The last commit is
 # tried twice, each time in a path with spaces. Needs root, debootstrap and the network.
 #
-#   root    the full tier, in a clone as Git for Windows makes it; only the object store's suite may be skipped whole
+#   root    the full tier, in a clone as Git for Windows makes it, with Node.js; only the object store's suite may be skipped whole
 #   user    the quick tier, in an archive, without sudo, git or namespaces; no test may be skipped
 #
 #   tests/release/stock-debian.sh [root|user [STEP…]]        the logs stay in artifacts/stock-debian
@@ -34,9 +34,18 @@ make_system() {
     mount -t proc proc system/proc
 }
 
+# The browser tests need a newer Node.js than Debian has, so the system gets the one of this machine.
+add_node() {
+    install -D "$(readlink -f "$(command -v node)")" system/usr/local/bin/node
+    cp -a "$(dirname "$(readlink -f "$(command -v npm)")")/.." system/opt/npm
+    ln -s /opt/npm/bin/npm-cli.js system/usr/local/bin/npm
+    inside sh -c 'apt-get -qq update && apt-get -qq install libatomic1' > /dev/null
+}
+
 # The kernel gives no user namespaces to a process whose root was changed.
 inside() {
-    chroot --userspec="$account" system env -u DOTNET_ROOT -u TMPDIR -C "$copy" HOME=/ann PATH=/usr/sbin:/usr/bin LC_ALL=C.UTF-8 "$@"
+    chroot --userspec="$account" system env -u DOTNET_ROOT -u TMPDIR -C "$copy" HOME=/ann \
+        PATH=/usr/local/bin:/usr/sbin:/usr/bin LC_ALL=C.UTF-8 "$@"
 }
 
 try_dev() {
@@ -64,6 +73,7 @@ try_copy() {
     if [ "$who" = root ]; then
         export account=root:root
         git clone --quiet --config core.autocrlf=true "file://$root" "system$copy"
+        add_node
     else
         export account=ann:ann
         git -C "$root" archive HEAD | tar -x -C "system$copy"

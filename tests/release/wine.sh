@@ -24,7 +24,7 @@ build() {
 <Project Sdk="Microsoft.NET.Sdk">
   <PropertyGroup>
     <OutputType>Exe</OutputType>
-    <TargetFramework>net10.0</TargetFramework>
+    <TargetFramework>net11.0</TargetFramework>
     <ImplicitUsings>enable</ImplicitUsings>
     <InvariantGlobalization>true</InvariantGlobalization>
     <DisableTransitiveFrameworkReferenceDownloads>true</DisableTransitiveFrameworkReferenceDownloads>
@@ -50,7 +50,7 @@ assemble_dotnet() {
         find "$pack/runtimes" -type f -exec install -D -t "$work/dotnet/shared/$framework/${pack##*/}" {} +
     done
     install -D -t "$work/dotnet/host/fxr/${pack##*/}" "$pack/runtimes/win-x64/native/hostfxr.dll"
-    cp "$work/tool/tools/net10.0/any/flotilla.runtimeconfig.json" "$work/dotnet/dotnet.runtimeconfig.json"
+    cp "$work/tool/tools/net11.0/any/flotilla.runtimeconfig.json" "$work/dotnet/dotnet.runtimeconfig.json"
 }
 
 prepare() {
@@ -72,7 +72,7 @@ prepare() {
 step() { echo "$SECONDS s: $*"; }
 fail() { echo "wine.sh: $* (logs: $work/run)" >&2; exit 1; }
 same() { [ "$1" = "$2" ] || fail "'$1' instead of '$2'"; }
-flotilla() { wine "$work/dotnet/dotnet.exe" "Z:$work/tool/tools/net10.0/any/flotilla.dll" "$@"; }
+flotilla() { wine "$work/dotnet/dotnet.exe" "Z:$work/tool/tools/net11.0/any/flotilla.dll" "$@"; }
 http() { curl -sS --fail-with-body --noproxy '*' --max-time 60 "$@"; }
 is_ready() { http "http://127.0.0.1:$1/readyz"; }
 is_gone() { ! (: < "/dev/tcp/127.0.0.1/$1"); }

@@ -16,4 +16,4 @@ echo "with the program of ${archive##*/}" >&2
 unshare=(unshare -m)
 [ "$(id -u)" -eq 0 ] || unshare+=(-r)
 "${unshare[@]}" bash -c 'mount --bind -o ro "$0" "$1" && exec "${@:2}"' \
-    "$folder/flotilla/lib/flotilla" "$root/src/Flotilla.Cli/bin/Release/net10.0" "$@"
+    "$folder/flotilla/lib/flotilla" "$root/src/Flotilla.Cli/bin/Release/net11.0" "$@"

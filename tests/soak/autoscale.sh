@@ -12,7 +12,7 @@ cd "$(dirname "$0")/../.."
 requests=${1:-300}
 clients=${2:-32}
 dotnet build -c Release -v q -nologo src/Flotilla.Cli >&2
-flotilla=(dotnet src/Flotilla.Cli/bin/Release/net10.0/flotilla.dll)
+flotilla=(dotnet src/Flotilla.Cli/bin/Release/net11.0/flotilla.dll)
 work=$(mktemp -d)
 pids=()
 trap 'for pid in "${pids[@]}"; do kill "$pid" 2>/dev/null || true; done; wait; rm -rf "$work"' EXIT

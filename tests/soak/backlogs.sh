@@ -13,7 +13,7 @@ server=$1 factor=${2:-1} steps=("${@:3}")
 node -e 'require("bullmq"); require("ioredis")' 2> /dev/null || skip BullMQ "npm install bullmq ioredis, and set NODE_PATH"
 "${PYTHON:-python3}" -c 'import rq' 2> /dev/null || skip RQ "pip install rq, and set PYTHON"
 [ -n "${NO_BUILD:-}" ] || ./flotilla --version > /dev/null
-flotilla=(dotnet src/Flotilla.Cli/bin/Release/net10.0/flotilla.dll)
+flotilla=(dotnet src/Flotilla.Cli/bin/Release/net11.0/flotilla.dll)
 . tests/soak/nodes.sh
 resp=18431
 

@@ -16,7 +16,7 @@ if [ -z "${HAS_OWN_MOUNTS:-}" ]; then
     HAS_OWN_MOUNTS=1 exec unshare -rm tests/soak/cache.sh "$@"
 fi
 
-flotilla=(dotnet src/Flotilla.Cli/bin/Release/net10.0/flotilla.dll)
+flotilla=(dotnet src/Flotilla.Cli/bin/Release/net11.0/flotilla.dll)
 . tests/soak/nodes.sh
 trap 'stop_nodes; umount "$work"/n?; rm -rf "$work"' EXIT
 resp=18431

@@ -9,7 +9,7 @@ cd "$(dirname "$0")/../.."
 . scripts/shared/needs.sh
 needs bc curl python3 redis-server redis-cli:redis-server
 [ -n "${NO_BUILD:-}" ] || ./flotilla --version > /dev/null
-flotilla=(dotnet src/Flotilla.Cli/bin/Release/net10.0/flotilla.dll)
+flotilla=(dotnet src/Flotilla.Cli/bin/Release/net11.0/flotilla.dll)
 . tests/soak/nodes.sh
 resp=18431 sentinel=18441 redis=18451
 export FLOTILLA_ENDPOINT=127.0.0.1:${http[0]}

@@ -11,7 +11,7 @@ quota=${1:-20} memory=${2:-1GiB}
 needs redis-server
 node -e 'require("ioredis")' 2> /dev/null || skip ioredis "npm install ioredis, and set NODE_PATH"
 [ -n "${NO_BUILD:-}" ] || ./flotilla --version > /dev/null
-flotilla=(dotnet src/Flotilla.Cli/bin/Release/net10.0/flotilla.dll)
+flotilla=(dotnet src/Flotilla.Cli/bin/Release/net11.0/flotilla.dll)
 . tests/soak/nodes.sh
 resp=18431 keys=$((5 * quota * 1024))
 

@@ -19,7 +19,7 @@ else
     "${PYTHON:-python3}" -c 'import celery, redis' 2>/dev/null || skip Celery "pip install celery redis, and set PYTHON"
 fi
 [ -n "${NO_BUILD:-}" ] || dotnet build -c Release -v q -nologo src/Flotilla.Cli >&2
-flotilla=(dotnet src/Flotilla.Cli/bin/Release/net10.0/flotilla.dll)
+flotilla=(dotnet src/Flotilla.Cli/bin/Release/net11.0/flotilla.dll)
 . tests/soak/nodes.sh
 resp=18431
 endpoint=(--endpoint "http://127.0.0.1:${http[0]}")

@@ -6,7 +6,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 [ -n "${NO_BUILD:-}" ] || dotnet build -c Release -v q -nologo src/Flotilla.Cli >&2
-flotilla=(dotnet src/Flotilla.Cli/bin/Release/net10.0/flotilla.dll)
+flotilla=(dotnet src/Flotilla.Cli/bin/Release/net11.0/flotilla.dll)
 . tests/soak/nodes.sh
 resp=18431 lists=${1:-24}
 

@@ -21,7 +21,7 @@ mkdir -p "$results"
 work=$(mktemp -d -t flotilla-long-run-XXXXXX)
 trap 'rm -rf "$work"' EXIT
 tar -C "$work" -xf artifacts/release/flotilla-*-linux-"$(dpkg --print-architecture)".tar.gz
-cp -r tests/Flotilla.LongRun/bin/Release/net10.0 "$work/driver"
+cp -r tests/Flotilla.LongRun/bin/Release/net11.0 "$work/driver"
 
 # With its namespaces end all processes and mounts of the run. Its numbers are written with a point.
 LC_ALL=C unshare --net --pid --mount-proc --fork --kill-child sh -c 'ip link set lo up && "$@"' - \

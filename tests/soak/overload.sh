@@ -12,7 +12,7 @@ cd "$(dirname "$0")/../.."
 
 others=${1:-16} shards=${2:-50} rounds=${3:-5}
 [ -n "${PROGRAM:-}" ] || dotnet build -c Release -v q -nologo src/Flotilla.Cli >&2
-flotilla=(taskset -c "0,1" dotnet "${PROGRAM:-src/Flotilla.Cli/bin/Release/net10.0/flotilla.dll}")
+flotilla=(taskset -c "0,1" dotnet "${PROGRAM:-src/Flotilla.Cli/bin/Release/net11.0/flotilla.dll}")
 . tests/soak/nodes.sh
 busy=()
 trap 'kill "${busy[@]}" 2> /dev/null || true; stop_nodes; rm -rf "$work"' EXIT

@@ -33,7 +33,7 @@ timeout_s=30
 work=$(mktemp -d)
 trap 'exec 2> /dev/null; kill -9 -1; wait; rm -rf "$work"' EXIT
 fail() { echo "failed: $*" >&2; tail -n 8 "$work/app.log" | cut -c1-200 >&2; exit 1; }
-flotilla=(dotnet src/Flotilla.Cli/bin/Release/net10.0/flotilla.dll)
+flotilla=(dotnet src/Flotilla.Cli/bin/Release/net11.0/flotilla.dll)
 . scripts/shared/launch-node.sh
 . tests/soak/namespaces.sh 2
 

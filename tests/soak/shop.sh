@@ -13,23 +13,23 @@ trap 'rm -rf "$work"' EXIT
 cd "$work"
 
 cp "$root/bench/shop/Program.cs" .
-fusion=$(sed -nE 's/.*"ZiggyCreatures.FusionCache" Version="(.*)".*/\1/p' "$root/Directory.Packages.props")
+fusion=$(sed -nE 's/.*"ZiggyCreatures.FusionCache" Version="2.10.0".*/\1/p' "$root/Directory.Packages.props")
 cat > shop.csproj << XML
 <Project Sdk="Microsoft.NET.Sdk.Web">
   <PropertyGroup>
-    <TargetFramework>net10.0</TargetFramework>
+    <TargetFramework>net11.0</TargetFramework>
     <ImplicitUsings>enable</ImplicitUsings>
     <ServerGarbageCollection>false</ServerGarbageCollection>
   </PropertyGroup>
   <ItemGroup>
     <PackageReference Include="Flotilla.Extensions" Version="${version#Flotilla.Client.}" />
-    <PackageReference Include="Microsoft.AspNetCore.DataProtection.StackExchangeRedis" Version="10.0.12" />
-    <PackageReference Include="Microsoft.Extensions.Caching.StackExchangeRedis" Version="10.0.12" />
-    <PackageReference Include="ZiggyCreatures.FusionCache.Backplane.StackExchangeRedis" Version="$fusion" />
+    <PackageReference Include="Microsoft.AspNetCore.DataProtection.StackExchangeRedis" Version="11.0.1" />
+    <PackageReference Include="Microsoft.Extensions.Caching.StackExchangeRedis" Version="11.0.1" />
+    <PackageReference Include="ZiggyCreatures.FusionCache.Backplane.StackExchangeRedis" Version="2.10.0" />
   </ItemGroup>
 </Project>
 XML
 known=$(cd "$root" && dotnet nuget locals global-packages --list | sed 's/^[^:]*: //')
 NUGET_PACKAGES=$work/packages dotnet build -c Release -v quiet -nologo -o app -p:RestoreFallbackFolders="$known" \
     -p:RestoreAdditionalProjectSources="$root/artifacts/packages" >&2
-python3 "$root/tests/soak/shop/visit.py" "$root/src/Flotilla.Cli/bin/Release/net10.0/flotilla.dll" app/shop.dll
+python3 "$root/tests/soak/shop/visit.py" "$root/src/Flotilla.Cli/bin/Release/net11.0/flotilla.dll" app/shop.dll

@@ -11,7 +11,7 @@ if [ -z "${IN_NAMESPACE:-}" ]; then
 fi
 
 records=${1:-100000} replace_after=10 shards=6
-flotilla=(dotnet src/Flotilla.Cli/bin/Release/net10.0/flotilla.dll)
+flotilla=(dotnet src/Flotilla.Cli/bin/Release/net11.0/flotilla.dll)
 work=$(mktemp -d)
 trap 'exec 2> /dev/null; kill -9 -1; wait; rm -rf "$work"' EXIT
 fail() { echo "failed: $*" >&2; tail -n 3 "$work"/*.log >&2; exit 1; }

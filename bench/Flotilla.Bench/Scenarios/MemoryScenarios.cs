@@ -221,7 +221,7 @@ internal static class MemoryScenarios
         });
         await ChangeScenarios.DuringAsync(trial, clients, "backup", () => nodes.RunAsync("backup", $"{folder}/backup"));
         var growth = ChangeScenarios.AddShardAsync(nodes);
-        await ChangeScenarios.DuringAsync(trial, clients, "a new shard", () => Task.WhenAny(growth, Task.Delay(4 * trial.Duration)));
+        await ChangeScenarios.DuringAsync(trial, clients, "a new shard", () => Task.WhenAny(growth.WaitAsync(4 * trial.Duration)));
         await trial.TimeAsync("its other slots, without clients", () => growth);
         await trial.TimeAsync("read back", () => ReadBackAsync(trial, nodes));
         await RestoreIntoNewNodesAsync(trial, folder);

@@ -8,14 +8,12 @@ namespace Flotilla.Bench.Servers;
 /// <param name="WithItsClient">This assembly, bound to the build's .NET client. A bare program gets this checkout's client.</param>
 internal sealed record Build(string Program, Assembly WithItsClient)
 {
-    private const string Output = "bin/Release/net10.0";
-
     /// <summary>Finds the build in a folder, or builds a commit unless that was done before.</summary>
     public static async Task<Build> FindAsync(string source, Workspace workspace)
     {
         var folder = Path.GetFullPath(Directory.Exists(source) ? source : await BuildCommitAsync(source, workspace));
         var isCheckout = Directory.Exists($"{folder}/src/Flotilla.Cli");
-        var program = isCheckout ? $"{folder}/src/Flotilla.Cli/{Output}/flotilla" : $"{folder}/flotilla";
+        var program = isCheckout ? $"{OutputOf(folder, "Flotilla.Cli")}/flotilla" : $"{folder}/flotilla";
         if (!File.Exists(program))
         {
             throw new UsageException($"there is no {program}. To build a checkout, run its ./flotilla --version");
@@ -23,8 +21,17 @@ internal sealed record Build(string Program, Assembly WithItsClient)
 
         await Console.Error.WriteLineAsync($"{source}: {(await workspace.RunAsync(program, "--version")).Trim()}");
         var own = typeof(Build).Assembly;
-        var bound = isCheckout ? new ClientContext($"{folder}/src/Flotilla.Client/{Output}").LoadFromAssemblyPath(own.Location) : own;
+        var bound = isCheckout ? new ClientContext(OutputOf(folder, "Flotilla.Client")).LoadFromAssemblyPath(own.Location) : own;
         return new Build(program, bound);
+    }
+
+    /// <summary>A project's output folder. The libraries, and the program of an earlier commit, target .NET 10.</summary>
+    private static string OutputOf(string checkout, string project)
+    {
+        var release = $"{checkout}/src/{project}/bin/Release";
+        return Directory.Exists($"{release}/net10.0") && !Directory.Exists($"{release}/net11.0")
+            ? $"{release}/net10.0"
+            : $"{release}/net11.0";
     }
 
     private static async Task<string> BuildCommitAsync(string commit, Workspace workspace)

@@ -53,7 +53,10 @@ internal sealed class RecoverCommand : CliCommand
             }
 
             // A surviving node that led a shard is still named as its leader, so also select the shards that lack a majority.
-            HashSet<string> deadNodes = [.. config.Document.Nodes.Where(static node => !node.Alive).Select(static node => node.Id)];
+            var deadNodes = config.Document.Nodes
+                .Where(static node => !node.Alive)
+                .Select(static node => node.Id)
+                .ToHashSet(StringComparer.Ordinal);
             shards = [.. config.Document.Shards
                 .Where(shard => shard.Leader is null || !ClusterProblems.HasMajority(shard, deadNodes)).Select(static shard => shard.Id)];
             if (shards.Length == 0)

@@ -123,12 +123,12 @@ internal sealed class RemoveNodeCommand : CliCommand
             var result = await client.RemoveNodeAndRevokeAsync(node, wait, cancel);
             if (result.Document is { Done: true, Shards.Count: 0 })
             {
-                await shell.Err.WriteLineAsync($"No node {node} is known. Check the name, unless it is a router.");
+                await shell.Err.WriteLineAsync($"No node {node} is known. Check the name, unless it is a router.", CancellationToken.None);
             }
             else if (result.Document is { Revoked: true, Done: false })
             {
                 _hasRevoked = true;
-                await shell.Err.WriteLineAsync($"the certificates of {node} are refused from now on");
+                await shell.Err.WriteLineAsync($"the certificates of {node} are refused from now on", CancellationToken.None);
             }
 
             return result;

@@ -26,7 +26,7 @@ internal static class ModeAtStart
                 var (outcome, config, error) = await client.ConfigAsync(stop);
                 if (RefusedException.IsRefusal(outcome, error))
                 {
-                    await log.WriteLineAsync($"The cluster is not switched to mode {mode}: {error?.Message}");
+                    await log.WriteLineAsync($"The cluster is not switched to mode {mode}: {error?.Message}", CancellationToken.None);
                     return;
                 }
 
@@ -43,13 +43,14 @@ internal static class ModeAtStart
                 if (!isReported)
                 {
                     isReported = true;
-                    await log.WriteLineAsync($"The cluster is in mode {unswitched.Mode}: it is switched to {mode}.");
+                    await log.WriteLineAsync(
+                        $"The cluster is in mode {unswitched.Mode}: it is switched to {mode}.", CancellationToken.None);
                 }
 
                 var change = await client.SetModeAsync(mode, shard: null, force: false, SwitchWait, stop);
                 if (change.Outcome == CallOutcome.Failed)
                 {
-                    await log.WriteLineAsync($"It stays in mode {unswitched.Mode}: {change.Error?.Message}");
+                    await log.WriteLineAsync($"It stays in mode {unswitched.Mode}: {change.Error?.Message}", CancellationToken.None);
                     return;
                 }
             }

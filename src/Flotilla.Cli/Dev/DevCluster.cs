@@ -200,7 +200,7 @@ internal sealed class DevCluster(
                 || exited.Exists(static process => IsNode(process.Plan) && process.IsBack);
             if (!hasNode && !IsRestartExpected())
             {
-                await log.WriteLineAsync("No node is left.");
+                await log.WriteLineAsync("No node is left.", CancellationToken.None);
                 return false;
             }
         }
@@ -322,7 +322,7 @@ internal sealed class DevCluster(
         {
             exitedProcess.IsBack = true;
             _ = _changed.Release();
-            await log.WriteLineAsync($"{exitedProcess.Plan.Name} is back");
+            await log.WriteLineAsync($"{exitedProcess.Plan.Name} is back", CancellationToken.None);
             if (!await WaitUntilGoneAsync(exitedProcess.Plan.Http, stop))
             {
                 return;
@@ -330,7 +330,8 @@ internal sealed class DevCluster(
 
             await log.WriteLineAsync(
                 $"{exitedProcess.Plan.Name} is gone again: nothing listens at {exitedProcess.Plan.Http}. "
-                    + $"Start it again in another terminal:\n  {exitedProcess.Plan.CommandLine}");
+                    + $"Start it again in another terminal:\n  {exitedProcess.Plan.CommandLine}",
+                CancellationToken.None);
             exitedProcess.IsBack = false;
             _ = _changed.Release();
         }

@@ -49,7 +49,7 @@ internal abstract class RecordReader : IDisposable
     /// </summary>
     internal const int MaxLineBytes = (7 * (ReplicaOptions.LongestKeyBytes + ReplicaOptions.LongestValueBytes)) + 4096;
 
-    private readonly Dictionary<string, long> _remarks = [];
+    private readonly Dictionary<string, long> _remarks = [with(StringComparer.Ordinal)];
     private long _records;
     private long _emptyValues;
     private bool _firstValueIsEmpty;

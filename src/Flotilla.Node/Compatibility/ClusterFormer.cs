@@ -62,7 +62,7 @@ public static class ClusterFormer
                 await TellAllAsync(await FetchClusterAsync(members, log, stop), found, log, stop);
             }
 
-            await log.WriteLineAsync("The workers have their cluster.");
+            await log.WriteLineAsync("The workers have their cluster.", CancellationToken.None);
             var missing = workers.Where(worker => !found.Exists(answering => answering.Rpc == worker.Rpc)).ToArray();
             return Task.WhenAll(missing.Select(worker => TellLateAsync(worker.Rpc, worker.Http, members, log, stop)));
         }
@@ -98,7 +98,8 @@ public static class ClusterFormer
         await TellAllAsync(JoinResponder.Describe(flags, members, flags.Level), found, log, stop);
         await log.WriteLineAsync(
             $"Workers {string.Join(", ", members.Select(static member => member.Node))} are a cluster of {members.Length} shards "
-                + $"with {replicas} replicas each, in mode {ShardModes.NameOf(mode)}.");
+                + $"with {replicas} replicas each, in mode {ShardModes.NameOf(mode)}.",
+            CancellationToken.None);
     }
 
     /// <summary>Asks an empty worker for the id of its data directory, which becomes part of the initial configuration.</summary>
@@ -114,7 +115,8 @@ public static class ClusterFormer
             {
                 if (!isLogged)
                 {
-                    await log.WriteLineAsync($"Waiting for the worker at {rpc}, which must run this release: {e.Message}");
+                    await log.WriteLineAsync(
+                        $"Waiting for the worker at {rpc}, which must run this release: {e.Message}", CancellationToken.None);
                 }
             }
 
@@ -144,7 +146,8 @@ public static class ClusterFormer
 
             if (!isReported)
             {
-                await log.WriteLineAsync($"Waiting for the cluster that some workers have already: {string.Join("; ", reasons)}");
+                await log.WriteLineAsync(
+                    $"Waiting for the cluster that some workers have already: {string.Join("; ", reasons)}", CancellationToken.None);
             }
 
             await Machine.Current.Delay(RetryMs, stop);
@@ -182,7 +185,8 @@ public static class ClusterFormer
                 else if (reported.Add(workers[i].Rpc))
                 {
                     await log.WriteLineAsync(
-                        $"Waiting for the worker at {workers[i].Rpc}, which is asked over HTTP at {workers[i].Http}: {probes[i].Reason}");
+                        $"Waiting for the worker at {workers[i].Rpc}, which is asked over HTTP at {workers[i].Http}: {probes[i].Reason}",
+                        CancellationToken.None);
                 }
             }
 
@@ -220,11 +224,11 @@ public static class ClusterFormer
                 await TellAllAsync(await FetchClusterAsync(members, log, stop), [(probe, rpc)], log, stop);
             }
 
-            await log.WriteLineAsync($"Worker {probe.Node} at {rpc} is there.");
+            await log.WriteLineAsync($"Worker {probe.Node} at {rpc} is there.", CancellationToken.None);
         }
         catch (NodeFailedException problem)
         {
-            await log.WriteLineAsync(problem.Message);
+            await log.WriteLineAsync(problem.Message, CancellationToken.None);
         }
         catch (OperationCanceledException) when (stop.IsCancellationRequested)
         {
@@ -249,7 +253,8 @@ public static class ClusterFormer
                     if (!isReported)
                     {
                         await log.WriteLineAsync(
-                            $"Telling worker {probe.Node} at {rpc} about the cluster, and retrying: {adoption?.Detail ?? "no answer"}");
+                            $"Telling worker {probe.Node} at {rpc} about the cluster, and retrying: {adoption?.Detail ?? "no answer"}",
+                            CancellationToken.None);
                     }
 
                     await Machine.Current.Delay(RetryMs, stop);

@@ -11,7 +11,8 @@ internal sealed class ClockMonitor(NodeId self, PeerTransport transport, Cluster
 {
     private static readonly TimeSpan Period = TimeSpan.FromSeconds(2);
 
-    private HashSet<string> _wrong = []; // The nodes whose clocks were wrong at the last comparison, and have been logged.
+    // The nodes whose clocks were wrong at the last comparison, and have been logged.
+    private HashSet<string> _wrong = [with(StringComparer.Ordinal)];
 
     // The time that the nodes last agreed on, as an origin: the wall time at which this process's monotonic clock was zero. An origin
     // stays constant while time passes, so a change means that the clocks were set. Null before the first agreement.
@@ -52,7 +53,7 @@ internal sealed class ClockMonitor(NodeId self, PeerTransport transport, Cluster
             log.ClocksAgree();
         }
 
-        _wrong = [.. wrong.Select(static clock => clock.Name)];
+        _wrong = [with(StringComparer.Ordinal), .. wrong.Select(static clock => clock.Name)];
         return new(Period);
     }
 

@@ -126,7 +126,7 @@ public sealed class Holding_versions
     {
         using var response = await SendAsync(cluster, HttpMethod.Put, $"/kv/{key}", JsonSerializer.Serialize(new { value }), headers);
         var body = await response.Content.ReadAsStringAsync(TestContext.Current.CancellationToken);
-        return (response.StatusCode, JsonDocument.Parse(body).RootElement.GetProperty("version").GetString()!);
+        return (response.StatusCode, JsonElement.Parse(body).GetProperty("version").GetString()!);
     }
 
     private static async Task<HttpResponseMessage> SendAsync(

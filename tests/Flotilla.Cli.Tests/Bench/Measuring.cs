@@ -139,7 +139,7 @@ public sealed class Measuring
             ],
             server.Env.With(new WorkClock()));
         Assert.Equal(0, result.Exit);
-        var report = JsonDocument.Parse(result.Out).RootElement;
+        var report = JsonElement.Parse(result.Out);
         Assert.True(report.GetProperty("operations").GetInt64() > 10);
         Assert.True(report.GetProperty("reads").GetProperty("p99").GetInt64() >= report.GetProperty("reads").GetProperty("p50").GetInt64());
         Assert.Equal(
@@ -149,7 +149,7 @@ public sealed class Measuring
         Assert.True(report.GetProperty("longestWriteGap").GetProperty("milliseconds").GetDouble() > 0);
 
         var history = (await File.ReadAllLinesAsync(file, TestContext.Current.CancellationToken))
-            .Select(l => JsonDocument.Parse(l).RootElement)
+            .Select(l => JsonElement.Parse(l))
             .ToList();
         var written = history.Where(h => h.GetProperty("op").GetString() == "put").Select(h => h.GetProperty("value").GetString()).ToList();
         Assert.Equal(written.Count, written.Distinct(StringComparer.Ordinal).Count());

@@ -26,7 +26,7 @@ public sealed class Over_both_transports
                     ],
                     cluster.Env.With(new WorkClock()));
                 Assert.True(result.Exit == 0, $"{transport} {options}: {result.Err}");
-                var report = JsonDocument.Parse(result.Out).RootElement;
+                var report = JsonElement.Parse(result.Out);
                 Assert.Empty(report.GetProperty("errors").EnumerateObject());
                 foreach (var figure in figures.Split(' '))
                 {

@@ -112,7 +112,7 @@ public sealed class Changes
         server.Changes.Enqueue(new ChangeDocument("n4", true, [new(1, true, null)]));
         var result = await Terminal.RunAsync("remove-node", "n4", "--revoke", "--endpoint", server.Url, "--output", "json");
         Assert.Equal(0, result.Exit);
-        Assert.True(JsonDocument.Parse(result.Out).RootElement.GetProperty("revoked").GetBoolean());
+        Assert.True(JsonElement.Parse(result.Out).GetProperty("revoked").GetBoolean());
         Assert.Contains("the certificates of n4 are refused from now on", result.Err, StringComparison.Ordinal);
         Assert.Equal([true, true, false], server.Requests.Select(static r => r.Target.Contains("revoke=true", StringComparison.Ordinal)));
     }
@@ -136,7 +136,7 @@ public sealed class Changes
         server.Script = _ => first && !(first = false) ? new Twist.Break(Apply: true) : null;
         var result = await Terminal.RunAsync("remove-node", "n4", "--endpoint", server.Url, "--output", "json");
         Assert.Equal(0, result.Exit);
-        Assert.True(JsonDocument.Parse(result.Out).RootElement.GetProperty("done").GetBoolean());
+        Assert.True(JsonElement.Parse(result.Out).GetProperty("done").GetBoolean());
         Assert.Equal(2, server.Requests.Count);
     }
 

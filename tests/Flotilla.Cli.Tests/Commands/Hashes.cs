@@ -96,7 +96,7 @@ public sealed class Hashes
 
     private static (string?, string?)[] Values(string lines) =>
     [
-        .. lines.Split('\n', StringSplitOptions.RemoveEmptyEntries).Select(static line => JsonDocument.Parse(line).RootElement).Select(
+        .. lines.Split('\n', StringSplitOptions.RemoveEmptyEntries).Select(static line => JsonElement.Parse(line)).Select(
             static line => (line.GetProperty("value").GetString(), line.TryGetProperty("type", out var type) ? type.GetString() : null)),
     ];
 

@@ -119,7 +119,7 @@ public sealed class Records
         var gone = await Terminal.RunAsync(["del", "n"], env);
         Assert.Equal((3, "{\"key\":\"n\",\"deleted\":false}\n"), (gone.Exit, gone.Out));
         var lines = (await Terminal.RunAsync(["scan"], env)).Out.TrimEnd().Split('\n');
-        Assert.Equal(["bytes", "ä"], lines.Select(l => JsonDocument.Parse(l).RootElement.GetProperty("key").GetString()));
+        Assert.Equal(["bytes", "ä"], lines.Select(l => JsonElement.Parse(l).GetProperty("key").GetString()));
     }
 
     [Fact]

@@ -21,7 +21,7 @@ public sealed class Shards
         Assert.Equal((0, said + "\n", ""), (result.Exit, result.Out, result.Err));
         var request = Assert.Single(server.Requests);
         Assert.Equal(requested, $"{request.Method} {request.Target}");
-        var json = JsonDocument.Parse((await Terminal.RunAsync([.. words, "--endpoint", server.Url, "--output", "json"])).Out).RootElement;
+        var json = JsonElement.Parse((await Terminal.RunAsync([.. words, "--endpoint", server.Url, "--output", "json"])).Out);
         Assert.Equal((4, server.Life.State), (json.GetProperty("shard").GetInt32(), json.GetProperty("state").GetString()));
     }
 

@@ -112,8 +112,8 @@ public sealed class Statuses
             "Shard 3: no leader is known to n1, so members and mode can't change; reads and writes still work",
             result.Err,
             StringComparison.Ordinal);
-        var shard = JsonDocument.Parse((await Terminal.RunAsync("status", "--endpoint", server.Url, "--output", "json")).Out)
-            .RootElement.GetProperty("shards")[0];
+        var shard = JsonElement.Parse((await Terminal.RunAsync("status", "--endpoint", server.Url, "--output", "json")).Out)
+            .GetProperty("shards")[0];
         Assert.Equal(
             (25, true, "sealing"),
             (shard.GetProperty("keys").GetInt32(), shard.GetProperty("approximate").GetBoolean(),
@@ -175,7 +175,7 @@ public sealed class Statuses
         Assert.StartsWith("1\t2\tstaging\t64\t10 of ~40\t3.0 MiB\t", lines[9], StringComparison.Ordinal);
         Assert.Equal("3\t1\tprepared\t5\t7\t-\t-", lines[10]);
         Assert.Equal(11, lines.Length);
-        var root = JsonDocument.Parse((await Terminal.RunAsync("status", "--endpoint", server.Url, "--output", "json")).Out).RootElement;
+        var root = JsonElement.Parse((await Terminal.RunAsync("status", "--endpoint", server.Url, "--output", "json")).Out);
         Assert.Equal("out", root.GetProperty("shards")[0].GetProperty("moves")[0].GetProperty("direction").GetString());
     }
 
@@ -195,7 +195,7 @@ public sealed class Statuses
     public async Task Status_as_json_has_every_replica()
     {
         await using var server = await ClusterAsync();
-        var root = JsonDocument.Parse((await Terminal.RunAsync("status", "--endpoint", server.Url, "--output", "json")).Out).RootElement;
+        var root = JsonElement.Parse((await Terminal.RunAsync("status", "--endpoint", server.Url, "--output", "json")).Out);
         Assert.Equal("n1", root.GetProperty("shards")[0].GetProperty("leader").GetString());
         Assert.Equal(20, root.GetProperty("shards")[0].GetProperty("replicas")[0].GetProperty("lag").GetInt64());
     }
@@ -216,7 +216,7 @@ public sealed class Statuses
         Assert.Equal("1\tn1\tleader\t7\t120\t100\t121\t20\t0", lines[1][(lines[1].IndexOf('\t', StringComparison.Ordinal) + 1)..]);
         Assert.Contains("unavailable", result.Err, StringComparison.Ordinal);
         var json = await Terminal.RunAsync("monitor", "--endpoint", server.Url, "--count", "2", "--output", "json");
-        Assert.Equal(2, json.Out.TrimEnd().Split('\n').Count(l => JsonDocument.Parse(l).RootElement.TryGetProperty("overview", out _)));
+        Assert.Equal(2, json.Out.TrimEnd().Split('\n').Count(l => JsonElement.Parse(l).TryGetProperty("overview", out _)));
     }
 
     [Fact]
@@ -229,7 +229,7 @@ public sealed class Statuses
                 ? new Twist.Refuse(400, "scripted")
                 : null;
         var result = await Terminal.RunAsync("monitor", "--endpoint", server.Url, "--count", "2", "--output", "json");
-        var second = JsonDocument.Parse(result.Out.TrimEnd().Split('\n')[1]).RootElement;
+        var second = JsonElement.Parse(result.Out.TrimEnd().Split('\n')[1]);
         Assert.Equal(120, second.GetProperty("overview").GetProperty("shards")[0].GetProperty("commitIndex").GetInt64());
         Assert.Equal(0, second.GetProperty("entriesPerSecond").GetProperty("1").GetDouble());
     }

@@ -20,7 +20,7 @@ public sealed class Watching
         var result = await first;
         Assert.Equal(0, result.Exit);
         var lines = result.Out.Split('\n', StringSplitOptions.RemoveEmptyEntries)
-            .Select(line => JsonDocument.Parse(line).RootElement)
+            .Select(line => JsonElement.Parse(line))
             .ToArray();
         Assert.Equal(3, lines.Length);
         Assert.All(lines, line => Assert.Equal("put", line.GetProperty("event").GetString()));

@@ -18,7 +18,7 @@ public sealed class Building : IDisposable
         await File.WriteAllTextAsync(Path.Combine(folder, "p.cs"), "System.Console.WriteLine();", cancel);
         await File.WriteAllTextAsync(Path.Combine(folder, "p.csproj"), $"""
             <Project Sdk="Microsoft.NET.Sdk">
-              <PropertyGroup><OutputType>Exe</OutputType><TargetFramework>net10.0</TargetFramework></PropertyGroup>
+              <PropertyGroup><OutputType>Exe</OutputType><TargetFramework>net11.0</TargetFramework></PropertyGroup>
               <Import Project="{WorkTree.Root}/src/Flotilla.Cli/MachineCode.targets" />
             </Project>
             """, cancel);
@@ -43,7 +43,7 @@ public sealed class Building : IDisposable
         await build.WaitForExitAsync(cancel);
 
         Assert.True(build.ExitCode == 0, said);
-        Assert.False(RunsOnAnyCpu(Path.Combine(folder, "bin/Release/net10.0/p.dll")));
+        Assert.False(RunsOnAnyCpu(Path.Combine(folder, "bin/Release/net11.0/p.dll")));
         Assert.True(RunsOnAnyCpu(published));
     }
 

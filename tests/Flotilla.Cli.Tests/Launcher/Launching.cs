@@ -29,11 +29,11 @@ public sealed class Launching
         WriteScript(Path.Combine(_bin, "dotnet"), """
             #!/usr/bin/env bash
             [ ! -e /proc/self/fd/9 ] || echo "leaked lock" >> "$LOG"
-            [ "$1" != --list-runtimes ] || { echo "Microsoft.NETCore.App 10.0.1 [/my dotnet/shared/Microsoft.NETCore.App]"; exit; }
+            [ "$1" != --list-runtimes ] || { echo "Microsoft.NETCore.App 11.0.1 [/my dotnet/shared/Microsoft.NETCore.App]"; exit; }
             echo "build in $PWD" >> "$LOG"
             [ ! -e broken ] || { echo "Program.cs(1,1): error CS1002: ; expected"; exit 1; }
-            mkdir -p src/Flotilla.Cli/bin/Release/net10.0
-            cat > src/Flotilla.Cli/bin/Release/net10.0/flotilla.part <<'PROGRAM'
+            mkdir -p src/Flotilla.Cli/bin/Release/net11.0
+            cat > src/Flotilla.Cli/bin/Release/net11.0/flotilla.part <<'PROGRAM'
             #!/usr/bin/env bash
             [ ! -e /proc/self/fd/9 ] || echo "leaked lock" >> "$LOG"
             echo "pid $$"
@@ -41,8 +41,8 @@ public sealed class Launching
             echo "runtime in $DOTNET_ROOT" >&2
             exit 7
             PROGRAM
-            chmod +x src/Flotilla.Cli/bin/Release/net10.0/flotilla.part
-            mv src/Flotilla.Cli/bin/Release/net10.0/flotilla.part src/Flotilla.Cli/bin/Release/net10.0/flotilla
+            chmod +x src/Flotilla.Cli/bin/Release/net11.0/flotilla.part
+            mv src/Flotilla.Cli/bin/Release/net11.0/flotilla.part src/Flotilla.Cli/bin/Release/net11.0/flotilla
             """);
     }
 
@@ -132,7 +132,7 @@ public sealed class Launching
 
         var result = await RunWithPathAsync(_bin, Path.Combine(Tree, "flotilla"), _root);
         Assert.Equal(1, result.Exit);
-        Assert.Contains("the .NET 10 SDK is needed", result.Err, StringComparison.Ordinal);
+        Assert.Contains("the .NET 11 SDK is needed", result.Err, StringComparison.Ordinal);
     }
 
     private static void WriteScript(string path, string text)

@@ -38,7 +38,7 @@ public sealed class Copying
 
     private static long? ExpiryOf(string lines, string key)
     {
-        var records = lines.Split('\n', StringSplitOptions.RemoveEmptyEntries).Select(static line => JsonDocument.Parse(line).RootElement);
+        var records = lines.Split('\n', StringSplitOptions.RemoveEmptyEntries).Select(static line => JsonElement.Parse(line));
         var found = records.Single(record => record.GetProperty("key").GetString() == key);
         return found.TryGetProperty("expiresAtMs", out var at) ? at.GetInt64() : null;
     }

@@ -24,7 +24,7 @@ internal sealed class Scraper(Fleet fleet) : IDisposable
         }
         catch (Exception e) when (e is TaskCanceledException or HttpRequestException)
         {
-            return [];
+            return [with(StringComparer.Ordinal)];
         }
     }
 }

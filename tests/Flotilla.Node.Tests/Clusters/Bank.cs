@@ -82,6 +82,8 @@ internal static class Bank
             }
         }
 
-        return balances.Where(account => image.OwnedEpochs.Slots.Contains(Slot.Of(Bytes(account.Key).Span))).ToDictionary();
+        return balances
+            .Where(account => image.OwnedEpochs.Slots.Contains(Slot.Of(Bytes(account.Key).Span)))
+            .ToDictionary(StringComparer.Ordinal);
     }
 }

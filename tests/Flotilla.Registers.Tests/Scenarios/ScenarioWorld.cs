@@ -17,7 +17,7 @@ internal sealed class ScenarioWorld : StoryWorld
     private readonly HashSet<Voter> _late = [];
     private readonly Dictionary<CallId, RegisterInput> _calls = [];
     private readonly Dictionary<CallId, RegisterName> _names = [];
-    private readonly Dictionary<string, string> _options = [];
+    private readonly Dictionary<string, string> _options = [with(StringComparer.Ordinal)];
     private Host[] _hosts = [];
     private ulong _lastCall;
 

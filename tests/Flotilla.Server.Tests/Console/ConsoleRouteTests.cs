@@ -113,7 +113,7 @@ public sealed class ConsoleRouteTests
             if (line == "event: hello")
             {
                 var data = (await stream.ReadLineAsync(TestContext.Current.CancellationToken))!["data: ".Length..];
-                var hello = JsonDocument.Parse(data).RootElement;
+                var hello = JsonElement.Parse(data);
                 return (hello.GetProperty("user").GetString(), hello.GetProperty("readOnly").GetString());
             }
         }

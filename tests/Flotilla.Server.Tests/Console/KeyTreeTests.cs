@@ -45,7 +45,7 @@ public sealed class KeyTreeTests
     [Fact]
     public void A_filter_finds_a_rare_type_over_several_pages_of_limited_work_and_hides_groups_without_it()
     {
-        HashSet<string> hashes = ["a/099990", "c049000", "d/000500"];
+        HashSet<string> hashes = [with(StringComparer.Ordinal), "a/099990", "c049000", "d/000500"];
         var store = new Store([.. Keys("d/", 2000), .. Keys("a/", 100_000), .. Keys("b/", 50_000), .. Keys("c", 50_000)], hashes);
         var first = store.Page("", from: [], RecordType.Hash);
         Assert.Equal((0, 0, KeyWalk.MaxScans), (first.Records.Count, first.Groups.Count, store.Scans));

@@ -246,7 +246,7 @@ public sealed class AccessTests : IDisposable
         await door.SendAsync("PUT", "/config/mode", """{"mode":"sync"}""", headers: Bearer(token));
         await door.GetAsync("/kv/b/1", Bearer("ann.WRONG"));
         await Claim.WithinAsync(0.01, () => SimulatedAudit.Count >= 4, "four lines");
-        var lines = SimulatedAudit.Select(static line => JsonDocument.Parse(line).RootElement).ToArray();
+        var lines = SimulatedAudit.Select(static line => JsonElement.Parse(line)).ToArray();
         string[] Of(string name) => [.. lines.Select(line => line.TryGetProperty(name, out var value) ? value.GetString()! : "-")];
         Assert.Equal(["user:ann", "user:ann", "user:ann", "nobody"], Of("who"));
         Assert.Equal(["put", "put", "PUT /config/mode sync all shards", "GET /kv/{key}"], Of("what"));

@@ -137,7 +137,7 @@ public sealed class OpenApiTests
             var reply = await door.SendAsync(method, target, body, headers: headers);
             if (!_answered.TryGetValue((path, method), out var statuses))
             {
-                _answered.Add((path, method), statuses = []);
+                _answered.Add((path, method), statuses = [with(StringComparer.Ordinal)]);
             }
 
             statuses.Add($"{reply.Status}");

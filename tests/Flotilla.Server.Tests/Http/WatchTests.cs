@@ -182,7 +182,7 @@ public sealed class WatchTests
         if (code is not null)
         {
             Assert.Equal(["retry: 1000", "id: c7", "event: refused", "", ""], [.. lines[..3], .. lines[4..]]);
-            var problem = JsonDocument.Parse(lines[3]["data: ".Length..]).RootElement;
+            var problem = JsonElement.Parse(lines[3]["data: ".Length..]);
             Assert.Equal((code, "in words"), (problem.GetProperty("code").GetString(), problem.GetProperty("detail").GetString()));
         }
     }

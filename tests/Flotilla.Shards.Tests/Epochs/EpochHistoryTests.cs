@@ -26,7 +26,7 @@ namespace Flotilla.Shards.Tests.Epochs;
 public sealed class EpochHistoryTests
 {
     private const int Entries = 1200;
-    private readonly Dictionary<string, int> _seen = [];
+    private readonly Dictionary<string, int> _seen = [with(StringComparer.Ordinal)];
 
     [Fact, Slow]
     [Trait("Hazard", "51")]
@@ -69,7 +69,7 @@ public sealed class EpochHistoryTests
         private readonly LogOf _log = new(new BTree(), History.OwnedSlots);
         private readonly List<(List<CommandResult> Results, ulong Digest, long NextExpiryMs, EpochChange Change)> _outcomes = [];
         private readonly StateMachine[] _others = [new(new SortedStore(), History.OwnedSlots), new(new BTree(), History.OwnedSlots)];
-        private readonly SortedDictionary<string, (Stamp Stamp, string? Value, long ExpiresAtMs)> _merged = [];
+        private readonly SortedDictionary<string, (Stamp Stamp, string? Value, long ExpiresAtMs)> _merged = [with(StringComparer.Ordinal)];
         private Configuration _configuration = Configuration.Genesis([new NodeId("n1"), new NodeId("n2"), new NodeId("n3")]);
         private SplitMix64 _random = new(seed * 977);
         private SplitMix64 _users = new(seed * 991);

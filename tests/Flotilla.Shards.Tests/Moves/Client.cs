@@ -31,7 +31,7 @@ internal sealed class Client(int number, World world)
     private int _values;
     private (string Value, double DueMs)? _brief;
     private bool _mortalIsUnclear;
-    private readonly HashSet<string?> _perhapsStored = []; // The values of writes with an unknown outcome.
+    private readonly HashSet<string?> _perhapsStored = [with(StringComparer.Ordinal)]; // The values of writes with an unknown outcome.
     private int _guess;
 
     /// <summary>Whether no write is under way.</summary>

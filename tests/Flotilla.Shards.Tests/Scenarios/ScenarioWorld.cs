@@ -27,7 +27,7 @@ internal sealed class ScenarioWorld : StoryWorld
 
     private readonly List<(int From, int To, MoveMessage Message)> _messages = [];
     private readonly Dictionary<int, (MoveDriver Driver, StateMachine Machine)> _stale = [];
-    private readonly Dictionary<string, SessionId> _sessions = [];
+    private readonly Dictionary<string, SessionId> _sessions = [with(StringComparer.Ordinal)];
     private readonly Dictionary<int, long> _clockMs = [];
     private Shard[] _shards = [];
     private double _nowMs = 1000;

@@ -16,7 +16,7 @@ public sealed class SimulatedClient
     private readonly Chance _naming;
     private readonly int _number;
     private readonly LibraryClient _library;
-    private readonly Dictionary<string, (string? Value, Version Version)> _known = [];
+    private readonly Dictionary<string, (string? Value, Version Version)> _known = [with(StringComparer.Ordinal)];
     private int _writes;
     private int _requests;
     private bool _rushes;

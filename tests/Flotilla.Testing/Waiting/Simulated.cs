@@ -86,7 +86,12 @@ public sealed class SimulatedCase : XunitTestCase
         object?[] arguments = [TestMethod.Method, TestMethodArguments];
         var run = new XunitTestMethod(TestClass, typeof(SimulatedCase).GetMethod(nameof(RunSeeds))!, [], UniqueID);
         var traits = (await base.CreateTests()).Single().Traits;
-        return [new XunitTest(this, run, Explicit, null, null, null, null, TestCaseDisplayName, 0, traits, null, arguments)];
+        return
+        [
+            new XunitTest(
+                this, run, Explicit, null, null, null, null, TestCaseDisplayName, 0, traits, null, arguments, testLabel: null,
+                DisableParallelization),
+        ];
     }
 
     /// <summary>Makes one case for each row of data, or one without arguments.</summary>

@@ -54,7 +54,7 @@ def add_project(name, code, usings=""):
     (project / f"{name}.csproj").write_text(f"""<Project Sdk="{sdk}">
   <PropertyGroup>
     <OutputType>Exe</OutputType>
-    <TargetFramework>net10.0</TargetFramework>
+    <TargetFramework>net11.0</TargetFramework>
     <ImplicitUsings>enable</ImplicitUsings>
     <Nullable>enable</Nullable>
     <TreatWarningsAsErrors>true</TreatWarningsAsErrors>

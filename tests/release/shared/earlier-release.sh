@@ -8,6 +8,7 @@ prepare_earlier_release() {
     if [ ! -e "$cache" ]; then
         git clone --quiet --no-checkout "$root" clone
         git -C clone checkout --quiet "$earlier_commit"
+        rm clone/global.json # It asks for an SDK that need not be installed.
         clone/scripts/release.sh --no-nuget
         cp -rT clone/artifacts/release "$cache.new"
         mv "$cache.new" "$cache"

@@ -11,7 +11,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-FLOTILLA = ["dotnet", "src/Flotilla.Cli/bin/Release/net10.0/flotilla.dll"]
+FLOTILLA = ["dotnet", "src/Flotilla.Cli/bin/Release/net11.0/flotilla.dll"]
 ACCOUNTS = [f"account-{number}" for number in range(200)]
 BALANCE = 1000
 CLIENTS = 8

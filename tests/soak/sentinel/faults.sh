@@ -9,7 +9,7 @@ shift 2
 libraries=(ioredis redis58 redis5 redis6 predis-web predis-worker redis-py stackexchange)
 noticed_after=6 # By then every Sentinel has noticed a fault, and a library can't be working by luck.
 timeout=70 # Longer than the timeouts of the libraries: PHP waits for a socket for 60 s.
-flotilla=(dotnet src/Flotilla.Cli/bin/Release/net10.0/flotilla.dll)
+flotilla=(dotnet src/Flotilla.Cli/bin/Release/net11.0/flotilla.dll)
 . scripts/shared/launch-node.sh
 holders=() pids=() sentinel_pids=() clients=()
 trap 'exec 2> /dev/null; kill -9 -1; wait' EXIT

@@ -30,7 +30,7 @@ internal sealed class EpochWorld
 
     private readonly StringBuilder _out = new();
     private readonly Dictionary<RequestId, string> _names = [];
-    private readonly Dictionary<string, (RequestId Id, Command Command)> _requested = [];
+    private readonly Dictionary<string, (RequestId Id, Command Command)> _requested = [with(StringComparer.Ordinal)];
     private readonly Dictionary<NodeId, string> _phases = [];
     private Fleet _fleet = null!;
     private ulong _read;

@@ -20,7 +20,7 @@ internal sealed class CachingClient(WholeRun run, string options, CachingRun wor
     private Connection? _current;
 
     /// <summary>The cached replies to reads, by key.</summary>
-    public IReadOnlyDictionary<string, string> Cache => _current is { IsOpen: true } open ? open.Cache : [];
+    public IReadOnlyDictionary<string, string> Cache => _current is { IsOpen: true } open ? open.Cache : [with(StringComparer.Ordinal)];
 
     public string Options => options;
 
@@ -86,7 +86,7 @@ internal sealed class CachingClient(WholeRun run, string options, CachingRun wor
     private sealed class Connection(WholeRun run, WholeNode node, bool isNoLoop)
     {
         private readonly Queue<(string[] Command, TaskCompletionSource<string> Reply)> _unanswered = new();
-        private readonly HashSet<string> _invalidatedInFlight = [];
+        private readonly HashSet<string> _invalidatedInFlight = [with(StringComparer.Ordinal)];
         private readonly SimulatedProcess _process = node.Process;
         private RedisConnection? _commands;
         private RedisConnection? _messages;
@@ -94,7 +94,7 @@ internal sealed class CachingClient(WholeRun run, string options, CachingRun wor
         private bool _isFlushedInFlight;
         private bool _isClosed;
 
-        public Dictionary<string, string> Cache { get; } = [];
+        public Dictionary<string, string> Cache { get; } = [with(StringComparer.Ordinal)];
 
         // A host that has lost power closes nothing. A real client would find out by a ping.
         public bool IsOpen => !_isClosed && !_process.IsDead;

@@ -20,7 +20,7 @@ internal sealed class Watcher(WholeRun run)
     private static readonly TimeSpan Opening = TimeSpan.FromSeconds(2.5);
 
     private readonly List<Watch> _watches = [];
-    private HashSet<string> _restoredValues = [];
+    private HashSet<string> _restoredValues = [with(StringComparer.Ordinal)];
     private string? _cursor;
     private bool _isCursorOfHealedCluster;
 
@@ -46,7 +46,8 @@ internal sealed class Watcher(WholeRun run)
     /// Call it before a restore. After a lost response, a restore writes a record again, so the next watch may see an old value under
     /// several versions. The order of the versions still shows whether an event comes twice.
     /// </summary>
-    public void ExpectRestore() => _restoredValues = [.. run.History.Select(static operation => operation.Value).OfType<string>()];
+    public void ExpectRestore() =>
+        _restoredValues = [with(StringComparer.Ordinal), .. run.History.Select(static operation => operation.Value).OfType<string>()];
 
     /// <summary>Call it when the writers have ended.</summary>
     public async Task CheckAsync()

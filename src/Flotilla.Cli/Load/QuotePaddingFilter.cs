@@ -4,25 +4,28 @@ namespace Flotilla.Cli.Load;
 
 /// <summary>
 /// Removes the spaces and tabs around the quoted cells of a table, as in <c>a, "b, c"</c>. The parser's own trimming would also remove the
-/// spaces of unquoted cells, which belong to their values.
+/// spaces of unquoted cells, which belong to their values. Also begins each quoted cell with <see cref="QuotedMark"/>, because the parser
+/// does not tell which cells were quoted.
 /// </summary>
 /// <param name="table">The table. It is disposed of with the filter.</param>
-/// <param name="separator">See <see cref="TableHeader.Separator"/>.</param>
-internal sealed class QuotePaddingFilter(TextReader table, string separator) : TextReader
+/// <param name="separator">The character between cells.</param>
+internal sealed class QuotePaddingFilter(TextReader table, char separator) : TextReader
 {
+    /// <summary>A character that the table can't contain, since each of its characters stands for one byte.</summary>
+    public const char QuotedMark = '\u0100';
+
     private const int MaxPadding = 4096;
 
     private readonly StringBuilder _output = new();
 
     // Spaces and tabs at the edge of a cell. They are held back until the next character shows whether they surround a quoted cell.
     private readonly StringBuilder _padding = new();
-    private Place _place = Place.RowStart;
+    private Place _place = Place.CellStart;
     private bool _hasEnded;
 
     private enum Place
     {
-        RowStart,
-        AfterSeparator,
+        CellStart,
         InPlainCell,
         InQuotes,
         AfterQuotes,
@@ -32,13 +35,13 @@ internal sealed class QuotePaddingFilter(TextReader table, string separator) : T
     public override int Read() => throw new NotSupportedException("The table is read asynchronously.");
 
     /// <inheritdoc/>
-    public override async Task<int> ReadAsync(char[] buffer, int index, int count)
+    public override async ValueTask<int> ReadAsync(Memory<char> buffer, CancellationToken cancellationToken = default)
     {
         while (_output.Length == 0 && !_hasEnded)
         {
             // The caller's buffer serves as scratch space for the unfiltered text.
-            var read = await table.ReadAsync(buffer.AsMemory(index, count));
-            foreach (var character in buffer.AsSpan(index, read))
+            var read = await table.ReadAsync(buffer, cancellationToken);
+            foreach (var character in buffer.Span[..read])
             {
                 Filter(character);
             }
@@ -50,8 +53,8 @@ internal sealed class QuotePaddingFilter(TextReader table, string separator) : T
             }
         }
 
-        var length = Math.Min(count, _output.Length);
-        _output.CopyTo(0, buffer, index, length);
+        var length = Math.Min(buffer.Length, _output.Length);
+        _output.CopyTo(0, buffer.Span, length);
         _output.Remove(0, length);
         return length;
     }
@@ -69,10 +72,10 @@ internal sealed class QuotePaddingFilter(TextReader table, string separator) : T
         {
             _place = character == '"' ? Place.AfterQuotes : Place.InQuotes;
         }
-        else if (character == separator[0] || character is '\r' or '\n')
+        else if (character == separator || character is '\r' or '\n')
         {
             EndPadding(isKept: _place != Place.AfterQuotes);
-            _place = character == separator[0] ? Place.AfterSeparator : Place.RowStart;
+            _place = Place.CellStart;
         }
         else if (_place != Place.InPlainCell)
         {
@@ -96,13 +99,12 @@ internal sealed class QuotePaddingFilter(TextReader table, string separator) : T
         // Only the padding before an opening quote is dropped. A quote that follows a closing quote does not open a cell.
         var opensQuotedCell = isQuote && _place != Place.AfterQuotes;
         EndPadding(isKept: !opensQuotedCell);
-        if (isQuote && _place == Place.AfterSeparator)
+        _output.Append(character);
+        if (opensQuotedCell)
         {
-            // If the separator is a character and a space, that space was dropped with the padding. The parser needs it, so put it back.
-            _output.Append(separator.AsSpan(1));
+            _output.Append(QuotedMark);
         }
 
-        _output.Append(character);
         _place = isQuote ? Place.InQuotes : Place.InPlainCell;
     }
 

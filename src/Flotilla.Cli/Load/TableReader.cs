@@ -1,7 +1,5 @@
-using System.Globalization;
 using System.Text;
 using CsvHelper;
-using CsvHelper.Configuration;
 using Flotilla.Server;
 using Flotilla.Shards.Hosting;
 
@@ -16,7 +14,7 @@ internal sealed class TableReader : RecordReader
     private const int BufferBytes = 64 << 10;
     private readonly InputText _text;
     private readonly TableHeader _header;
-    private readonly CsvParser _rows;
+    private readonly CsvReader _rows;
     private bool _rowHasMisplacedQuote;
     private bool _isPastHeader;
 
@@ -32,12 +30,15 @@ internal sealed class TableReader : RecordReader
 
         // Decode each byte as one character, so that cells come out as the original bytes.
         var bytes = new StreamReader(text.All, Encoding.Latin1, detectEncodingFromByteOrderMarks: false, BufferBytes);
-        _rows = new CsvParser(new QuotePaddingFilter(bytes, header.Separator), new CsvConfiguration(CultureInfo.InvariantCulture)
+        _rows = CsvReader.Create(new QuotePaddingFilter(bytes, header.Separator[0]), new CsvReaderOptions
         {
-            Delimiter = header.Separator,
-            TrimOptions = header.IsAligned ? TrimOptions.Trim : TrimOptions.None,
-            BadDataFound = _ => _rowHasMisplacedQuote = true,
-            MaxFieldSize = ReplicaOptions.LongestValueBytes, // An unclosed quote would otherwise take the rest of the file.
+            Separator = header.Separator[0],
+            HasHeader = false,
+            TrimWhitespace = header.IsAligned,
+            WhitespaceCharacters = " ",
+            TrackLineNumbers = true,
+            OnMalformedRecord = _ => _rowHasMisplacedQuote = true,
+            MaxRecordSize = MaxLineBytes, // An unclosed quote would otherwise take the rest of the file.
             BufferSize = BufferBytes,
         });
     }
@@ -71,20 +72,25 @@ internal sealed class TableReader : RecordReader
     /// <inheritdoc/>
     protected override bool HasRows => true;
 
-    private long Line => _header.Above.Lines + _rows.RawRow;
-
-    private bool RowHasQuotes => _rows.RawRecord.Contains('"');
+    /// <summary>The last line of the present row.</summary>
+    private long Line
+    {
+        get
+        {
+            var row = _rows.RawRecord;
+            var lineBreaks = row.Count((byte)'\n') + row.Count((byte)'\r') - row.Count("\r\n"u8);
+            return _header.Above.Lines + _rows.LineNumber + lineBreaks;
+        }
+    }
 
     /// <inheritdoc/>
     protected override async ValueTask<InputRecord?> NextAsync(CancellationToken cancel)
     {
         cancel.ThrowIfCancellationRequested();
-        while (await ReadRowAsync())
+        while (await ReadRowAsync(cancel))
         {
-            // The parser reports a misplaced quote only when the cells are requested, so the flag is reset here.
-            _rowHasMisplacedQuote = false;
             var cells = Cells();
-            if (_isPastHeader && Array.Exists(cells, static cell => !string.IsNullOrWhiteSpace(cell)))
+            if (_isPastHeader && Array.Exists(cells, static cell => !string.IsNullOrWhiteSpace(cell.Text)))
             {
                 return Parse(cells);
             }
@@ -99,18 +105,21 @@ internal sealed class TableReader : RecordReader
     /// <inheritdoc/>
     public override void Dispose() => _rows.Dispose();
 
-    private async Task<bool> ReadRowAsync()
+    private async ValueTask<bool> ReadRowAsync(CancellationToken cancel)
     {
+        _rowHasMisplacedQuote = false;
         try
         {
-            return await _rows.ReadAsync();
+            return await _rows.ReadAsync(cancel);
         }
-        catch (MaxFieldSizeException problem)
+        catch (CsvFormatException problem)
         {
-            throw new IOException(
-                $"line {Line}: a cell is longer than any value may be. Is a closing quote missing?", problem);
+            throw CellTooLong(problem.LineNumber);
         }
     }
+
+    private IOException CellTooLong(long firstLine) =>
+        new($"line {_header.Above.Lines + firstLine}: a cell is longer than any value may be. Is a closing quote missing?");
 
     private static string Name(string separator) => separator[0] switch
     {
@@ -123,34 +132,71 @@ internal sealed class TableReader : RecordReader
     private static string TextOf(string cell) => Encoding.UTF8.GetString(Encoding.Latin1.GetBytes(cell));
 
     /// <summary>Returns the cells of the current row, corrected for irregular spaces after the separators.</summary>
-    private string[] Cells()
+    private Cell[] Cells()
     {
-        var cells = _rows.Record!;
-        if (_header.PadsPlainCells)
+        var cells = new Cell[_rows.FieldCount];
+        for (var i = 0; i < cells.Length; i++)
         {
-            return Array.ConvertAll(cells, cell => HasUnquotedLeadingSpace(cell) ? cell[1..] : cell);
+            var text = _rows.GetString(i);
+            cells[i] = text.StartsWith(QuotePaddingFilter.QuotedMark) ? new(text[1..], IsQuoted: true) : new(text, IsQuoted: false);
+            if (cells[i].Text.Length > ReplicaOptions.LongestValueBytes)
+            {
+                throw CellTooLong(_rows.LineNumber);
+            }
         }
 
-        // If the separator is ", ", people may have left out the space in some rows. The parser then finds too few cells, so such a row is
-        // split again at the bare comma.
-        var lacksSpace = cells.Length == 1 || (cells.Length < _header.Names.Length && KeyHasSeparator(cells));
-        return lacksSpace && !RowHasQuotes ? [.. cells.SelectMany(cell => cell.Split(_header.Separator[0]))] : cells;
+        if (_header.PadsPlainCells)
+        {
+            return [cells[0], .. cells[1..].Select(static cell => cell.WithoutLeadingSpace())];
+        }
+
+        if (_header.Separator.Length == 1)
+        {
+            return cells;
+        }
+
+        // If the separator is ", ", people may have left out the space in some rows. Such a row then has too few cells, so it is split at
+        // the bare comma too.
+        var joined = JoinAtBareSeparators(cells);
+        var lacksSpace = joined.Length == 1 || (joined.Length < _header.Names.Length && KeyHasSeparator(joined));
+        return lacksSpace && !HasQuotes(cells)
+            ? [.. cells.Select(static (cell, i) => i == 0 ? cell : cell.WithoutLeadingSpace())]
+            : joined;
     }
 
-    private bool KeyHasSeparator(string[] cells) => _header.Key < cells.Length && cells[_header.Key].Contains(_header.Separator[0]);
+    /// <summary>The parser splits at each comma. But if the separator is ", ", a bare comma between unquoted texts is text too.</summary>
+    private Cell[] JoinAtBareSeparators(Cell[] parts)
+    {
+        var cells = new List<Cell>();
+        for (var (first, next) = (0, 1); first < parts.Length; first = next++)
+        {
+            while (next < parts.Length && !parts[first].IsQuoted && parts[next] is { IsQuoted: false, HasLeadingSpace: false })
+            {
+                next++;
+            }
 
-    /// <summary>Whether a cell of the present row begins with a space, and is not in quotes.</summary>
-    private bool HasUnquotedLeadingSpace(string cell) =>
-        cell.StartsWith(' ') && _rows.RawRecord.Contains(_header.Separator + cell, StringComparison.Ordinal);
+            var cell = parts[first] with { Text = string.Join(_header.Separator[0], parts[first..next].Select(static part => part.Text)) };
+            cells.Add(first == 0 ? cell : cell.WithoutLeadingSpace());
+        }
 
-    private InputRecord Parse(string[] cells)
+        return [.. cells];
+    }
+
+    private static bool HasQuotes(Cell[] cells) => Array.Exists(cells, static cell => cell.IsQuoted);
+
+    private bool KeyHasSeparator(Cell[] cells) => _header.Key < cells.Length && cells[_header.Key].Text.Contains(_header.Separator[0]);
+
+    /// <summary>Whether an unquoted cell follows a separator, and begins with a space.</summary>
+    private static bool HasSpaceAfterSeparator(Cell[] cells, int column) => column > 0 && cells[column].HasLeadingSpace;
+
+    private InputRecord Parse(Cell[] cells)
     {
         if (_rowHasMisplacedQuote)
         {
             return Bad("there is a quote in the middle of a cell: put the whole cell in quotes, and double the quotes inside it");
         }
 
-        if (cells.Length > _header.Names.Length && Array.Exists(cells[_header.Names.Length..], static cell => cell.Length > 0))
+        if (cells.Length > _header.Names.Length && Array.Exists(cells[_header.Names.Length..], static cell => cell.Text.Length > 0))
         {
             var separator = Name(_header.Separator);
             return Bad($"it has {cells.Length} cells for {_header.Names.Length} columns: put a value with a {separator} in it in quotes");
@@ -161,8 +207,8 @@ internal sealed class TableReader : RecordReader
             return Bad(cells.Length <= _header.Key ? "there is no key" : "there is no value");
         }
 
-        var key = Encoding.Latin1.GetBytes(cells[_header.Key]);
-        var value = Encoding.Latin1.GetBytes(cells[_header.Value]);
+        var key = Encoding.Latin1.GetBytes(cells[_header.Key].Text);
+        var value = Encoding.Latin1.GetBytes(cells[_header.Value].Text);
         if ((_text.RefusalOf(key) ?? _text.RefusalOf(value)) is { } problem)
         {
             return Bad(problem);
@@ -178,14 +224,14 @@ internal sealed class TableReader : RecordReader
             var point = _header.Separator is [';', ..] ? PointMeaning.Unknown : PointMeaning.LikelyFraction;
             var hasLifetime = _header.Lifetime >= 0 && _header.Lifetime < cells.Length;
             var (expiry, remark) = hasLifetime
-                ? Lifetime.Read(_header.Names[_header.Lifetime], TextOf(cells[_header.Lifetime]), point)
+                ? Lifetime.Read(_header.Names[_header.Lifetime], TextOf(cells[_header.Lifetime].Text), point)
                 : default;
-            if (HasUnquotedLeadingSpace(cells[_header.Key]) || HasUnquotedLeadingSpace(cells[_header.Value]))
+            if (HasSpaceAfterSeparator(cells, _header.Key) || HasSpaceAfterSeparator(cells, _header.Value))
             {
                 remark ??= "the space after the separator is stored as part of the key or value; remove it if that is not intended";
             }
 
-            if (KeyHasSeparator(cells) && !RowHasQuotes)
+            if (KeyHasSeparator(cells) && !HasQuotes(cells))
             {
                 remark ??= $"a {Name(_header.Separator)} without a space after it is stored as part of the key";
             }
@@ -199,4 +245,13 @@ internal sealed class TableReader : RecordReader
     }
 
     private InputRecord Bad(string problem) => new(Line, [], [], problem);
+
+    /// <summary>A cell without its quotes. Each character stands for one byte.</summary>
+    private readonly record struct Cell(string Text, bool IsQuoted)
+    {
+        /// <summary>Whether the cell is not in quotes, and begins with a space.</summary>
+        public bool HasLeadingSpace => !IsQuoted && Text.StartsWith(' ');
+
+        public Cell WithoutLeadingSpace() => HasLeadingSpace ? this with { Text = Text[1..] } : this;
+    }
 }

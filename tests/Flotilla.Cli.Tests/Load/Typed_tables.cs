@@ -27,6 +27,7 @@ public sealed class Typed_tables
     }
 
     [Theory, InlineData("a, \"b\" c"), InlineData("a, \"b\" \"c\""), InlineData("a, b \"c\""), InlineData("a, \"b")]
+    [InlineData("\"\"\"")]
     public async Task A_stray_quote_is_still_an_error(string row) =>
         Assert.StartsWith("line 2: there is a quote", (await ReadAsync("a.csv", $"key,value\n{row}")).Records, StringComparison.Ordinal);
 
@@ -64,6 +65,10 @@ public sealed class Typed_tables
         Assert.Equal("a=x|1,5=y", records);
         Assert.Contains("a comma without a space after it is stored as part of the key", remarks, StringComparison.Ordinal);
     }
+
+    [Theory, InlineData("ab,", "ab="), InlineData("\"a\",b", "a=b")]
+    public async Task A_last_row_without_the_space_after_its_separator_keeps_its_key(string row, string record) =>
+        Assert.Equal($"k=v|{record}", (await ReadAsync("a.csv", $"key, value\nk, v\n{row}")).Records);
 
     [Fact]
     public async Task The_first_key_of_a_spreadsheet_may_span_lines() =>

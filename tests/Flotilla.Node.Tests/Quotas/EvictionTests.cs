@@ -227,7 +227,7 @@ public sealed class EvictionTests
         }
     }
 
-    [SimulatedFact(Seeds = "1"), Trait("Hazard", "16")]
+    [SimulatedFact(Seeds = "1,8"), Trait("Hazard", "16")]
     public async Task A_follower_whose_disk_is_suddenly_full_costs_the_cache_nothing()
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
@@ -237,7 +237,9 @@ public sealed class EvictionTests
         follower.Host.Disk.FreeBytes = 100 << 10;
         await Claim.PassAsync(5);
 
+        // With seed 8 the disk fills while the follower writes a batch that needs a new segment.
         Assert.True(follower.Warns("nearly full"));
+        Assert.False(cluster.Log.Has(2021, "was created"));
         Assert.Equal(0, (await cluster.QuotaAsync("cache/")).Evicted);
     }
 

@@ -212,9 +212,12 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
         var isFull = (logCannotGrow && _logIsHalfWritten?.Invoke() == true) || free < fullLimit;
         LogChanges(free, whyLogCannotGrow, isLow, isFull);
 
+        // If the log can't grow simply because the disk is nearly full, operators get the usual warning with its remedy.
+        var isOutOfSpace = free < lowLimit && _segmentFailure is { } cause && NoSpace.IsLackOfSpace(cause);
+
         // Set _trouble before _isFull, so that a thread that sees a full disk also finds the explanation.
         _logCannotGrow = logCannotGrow;
-        _trouble = isLow ? Describe(whyLogCannotGrow, isFull) : null;
+        _trouble = isLow ? Describe(isOutOfSpace ? null : whyLogCannotGrow, isFull) : null;
         _isFull = isFull;
         Tell(isLow);
         NodeMetrics.SawDisk(free, LowBytes, isLow);

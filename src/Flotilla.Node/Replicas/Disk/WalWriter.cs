@@ -251,7 +251,6 @@ internal sealed partial class WalWriter
             return;
         }
 
-        _noSpace = null;
         _taken.Clear();
         lock (_gate)
         {
@@ -338,6 +337,7 @@ internal sealed partial class WalWriter
                 return;
             }
 
+            _noSpace = null;
             var took = Machine.Current.GetElapsedTime(start);
             NodeMetrics.Synced(took);
             NodeMetrics.WalBytes.Add(_wal.WrittenBytes - _bytesInMetric);
@@ -425,7 +425,7 @@ internal sealed partial class WalWriter
     {
         if (!_wal.WantsSpare)
         {
-            SpareTried(null);
+            SpareTried(_noSpace); // The spare is of no use to a waiting batch that is larger than a segment.
         }
         else if (Interlocked.Exchange(ref _preparing, 1) == 0)
         {

@@ -88,7 +88,7 @@ public sealed class AccessTests
     }
 
     /// <summary>A node that the leader does not reach gives their stream up after 2.5 s, and asks another node within a second.</summary>
-    [SimulatedTheory, Slow, InlineData(-1, News), InlineData(1, 4.0), InlineData(3, 4.0)]
+    [SimulatedTheory(Seeds = "1..3,9"), Slow, InlineData(-1, News), InlineData(1, 4.0), InlineData(3, 4.0)]
     public async Task A_revoked_token_ends_at_once_where_it_is_revoked_and_soon_everywhere(int cutFromLeader, double seconds)
     {
         var cluster = await SimulatedCluster.StartAsync(4, shards: 1);

@@ -258,9 +258,9 @@ internal sealed partial class Gossip : IAsyncDisposable
             }
         }
 
-        // Until the first comparison, prefer voters: only they can confirm the table, which the first change of users waits for.
+        // Prefer voters. A node without replicas can't confirm its table, so it answers with no shards and no users.
         var allVoters = _cluster.Table.Shards.SelectMany(static route => route.Voters, static (_, node) => node.Value);
-        List<string> voters = IsCompared ? [] : [.. reachable.Intersect(allVoters, StringComparer.Ordinal)];
+        List<string> voters = [.. reachable.Intersect(allVoters, StringComparer.Ordinal)];
         HandleOutput(_gossiper.Exchange(RandomNumber(), voters.Count > 0 ? voters : reachable));
         RepublishOldRings();
         RepublishProgress();

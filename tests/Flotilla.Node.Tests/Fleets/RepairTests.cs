@@ -43,7 +43,7 @@ public sealed class RepairTests
         await leader.Changes.TransferAsync(new ShardId(1), leader.Options.NodeId, MembershipSteps.ChangeTimeout).IsDoneAsync();
         await leader.Changes.TransferAsync(new ShardId(2), leader.Options.NodeId, MembershipSteps.ChangeTimeout).IsDoneAsync();
         var slow = await cluster.JoinSpareAsync();
-        slow.Host.DiskTime = TimeSpan.FromSeconds(2);
+        slow.Host.DiskTime = TimeSpan.FromSeconds(10); // An operation takes a tenth of this at least, so the copy outlasts the repair.
         await leader.Changes.RemoveNodeAsync(cluster[1].Options.NodeId, ShardChoice.One(new ShardId(1)), TimeSpan.Zero)
             .EndsAsync(ChangeCode.UnderWay);
         await Claim.WithinAsync(2, () => leader.Gateway.Status.Shards[0].Learners.Count == 1, "the voluntary copy begins");

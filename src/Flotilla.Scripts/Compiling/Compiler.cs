@@ -18,10 +18,6 @@ internal static class Compiler
 
     private const int MaxQuotedLength = 80;
 
-    /// <summary>The tokens of more than one character, in the order in which LuaCSharp numbers them.</summary>
-    private static readonly string[] Tokens = ("and break do else elseif end false for function goto if in local nil not or repeat return "
-        + "then true until while .. ... == >= <= ~= :: <eof> <number> <name> <string>").Split(' ');
-
     /// <summary>The end of the error for a text that would take too long to compile.</summary>
     public static string TooManyJumps { get; } = $"more than {MaxJumps} of the words 'and', 'or', 'elseif' and 'break'";
 
@@ -70,13 +66,11 @@ internal static class Compiler
         return ownBytes + code.ChildPrototypes.ToArray().Sum(SizeOf);
     }
 
-    /// <summary>
-    /// Makes an error of LuaCSharp readable. It prints an expected token as the character whose code is 256 plus the token's index in
-    /// <see cref="Tokens"/>.
-    /// </summary>
-    private static string Reworded(string message) => string.Concat(
-        message.Replace("Go levels", "syntax levels", StringComparison.Ordinal)
-            .Select(static character => Tokens.ElementAtOrDefault(character - 256) is { } token ? $"'{token}'" : $"{character}"));
+    /// <summary>Words an error of LuaCSharp as Lua 5.1 does, which puts every expected token in quotes.</summary>
+    private static string Reworded(string message) => message
+        .Replace("Go levels", "syntax levels", StringComparison.Ordinal)
+        .Replace("<name> expected", "'<name>' expected", StringComparison.Ordinal)
+        .Replace("<eof> expected", "'<eof>' expected", StringComparison.Ordinal);
 
     /// <summary>Rewrites Lua 5.1 source so that it means the same in Lua 5.2, and counts the words that compile to jumps.</summary>
     private static string Translate(ReadOnlySpan<char> source, out int jumps)

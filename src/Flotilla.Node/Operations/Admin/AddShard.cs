@@ -163,7 +163,7 @@ internal sealed class AddShard(
         async Task<ShardAnswer> AttemptAsync()
         {
             var latest = await CallAsync(shard, node);
-            if (keptAnswer is null || latest.Code == ChangeCode.Done || latest.IsInDoubt)
+            if (keptAnswer is not { IsInDoubt: true } || latest.Code == ChangeCode.Done)
             {
                 keptAnswer = latest;
             }

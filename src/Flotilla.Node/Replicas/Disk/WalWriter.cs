@@ -440,7 +440,7 @@ internal sealed partial class WalWriter
             if (_mayPrepare())
             {
                 _wal.PrepareSpare();
-                SpareTried(null);
+                SpareTried(_noSpace);
             }
         }
         catch (IOException e) when (NoSpace.IsCauseOf(e))

@@ -4,7 +4,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 [ -e .git ] || { echo "lint.sh: it checks the files that git knows. In an archive, run first: git init && git add ." >&2; exit 1; }
-scripts/shared/install-tools.sh flake8 git npm python3-yaml shellcheck
+scripts/shared/install-tools.sh flake8 git python3-yaml shellcheck
 
 # As a folder, since loading the projects takes longer than the check.
 DOTNET_TieredPGO=0 dotnet format whitespace --folder --verify-no-changes --exclude artifacts console '**/obj' '**/bin' < /dev/null ||

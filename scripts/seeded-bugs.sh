@@ -32,7 +32,9 @@ export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1 DOTNET_EnableWriteXorExecut
 checksums() { (cd "$1" && find . \( -name bin -o -name obj \) -prune -o -type f -exec cksum {} + | LC_ALL=C sort); }
 
 # The tree has the manual and the deployment files too, since tests that read them would otherwise seem to find every bug.
-# It keeps its build output from one run to the next, so that only what a patch touches is compiled again.
+# It keeps its build output from one run to the next, so that only what a patch touches is compiled again. Output of another
+# SDK may be for another framework, and must go.
+cmp -s global.json "$scratch/tree/global.json" || rm -rf "$scratch/tree"
 mkdir -p "$scratch/tree"
 rm -rf "${scratch:?}/expected" && mkdir "$scratch/expected"
 git ls-files -z --cached --others --exclude-standard -- . ':!console' |

@@ -22,13 +22,13 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 300
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
         with:
           fetch-depth: 0 # Tests of upgrades build earlier releases.
-      - uses: actions/setup-dotnet@v4
+      - uses: actions/setup-dotnet@v5
         with:
           global-json-file: global.json
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v5
         with:
           node-version-file: console/package.json
       - uses: mamba-org/setup-micromamba@v2 # For the object store.
@@ -42,7 +42,7 @@ jobs:
           sudo git config --system safe.directory "$PWD"
           sudo env "PATH=$PATH" scripts/test.sh --no-skips "${arguments[@]}"
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v6
         with:
           name: logs-${{ inputs.name }}
           path: |

@@ -13,7 +13,7 @@ trap 'rm -rf "$work"' EXIT
 cd "$work"
 
 cp "$root/bench/shop/Program.cs" .
-fusion=$(sed -nE 's/.*"ZiggyCreatures.FusionCache" Version="2.10.0".*/\1/p' "$root/Directory.Packages.props")
+fusion=$(sed -nE 's/.*"ZiggyCreatures.FusionCache" Version="(.*)".*/\1/p' "$root/Directory.Packages.props")
 cat > shop.csproj << XML
 <Project Sdk="Microsoft.NET.Sdk.Web">
   <PropertyGroup>
@@ -25,7 +25,7 @@ cat > shop.csproj << XML
     <PackageReference Include="Flotilla.Extensions" Version="${version#Flotilla.Client.}" />
     <PackageReference Include="Microsoft.AspNetCore.DataProtection.StackExchangeRedis" Version="11.0.1" />
     <PackageReference Include="Microsoft.Extensions.Caching.StackExchangeRedis" Version="11.0.1" />
-    <PackageReference Include="ZiggyCreatures.FusionCache.Backplane.StackExchangeRedis" Version="2.10.0" />
+    <PackageReference Include="ZiggyCreatures.FusionCache.Backplane.StackExchangeRedis" Version="$fusion" />
   </ItemGroup>
 </Project>
 XML

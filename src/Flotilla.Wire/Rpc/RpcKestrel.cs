@@ -17,7 +17,7 @@ public static class RpcKestrel
 
     /// <summary>
     /// How many streams one connection may have open. This also limits the "rapid reset" attack, in which a client opens and cancels
-    /// streams in a flood (CVE-2023-44487, hazard 61). Kestrel of .NET 10 counts a cancelled stream until its handler has ended, and tracks
+    /// streams in a flood (CVE-2023-44487, hazard 61). Kestrel counts a cancelled stream until its handler has ended, and tracks
     /// at most twice this many streams. It refuses further ones with ENHANCE_YOUR_CALM, and closes the connection after 20 such refusals
     /// within five seconds.
     /// </summary>

@@ -8,7 +8,10 @@ prepare_earlier_release() {
     if [ ! -e "$cache" ]; then
         git clone --quiet --no-checkout "$root" clone
         git -C clone checkout --quiet "$earlier_commit"
-        rm clone/global.json # It asks for an SDK that need not be installed.
+
+        # This file asks for an SDK that need not be installed. If git saw it missing, the release would get another version.
+        git -C clone update-index --assume-unchanged global.json
+        rm clone/global.json
         clone/scripts/release.sh --no-nuget
         cp -rT clone/artifacts/release "$cache.new"
         mv "$cache.new" "$cache"

@@ -24,7 +24,8 @@ public sealed class ShopTests(ShopFixture shop) : IClassFixture<ShopFixture>
         Assert.Equal(HttpStatusCode.NoContent, await OrderAsync("book-1", "book"));
 
         // The first heartbeat shows that the watch is running. Each later event is a reason to read the order again.
-        await foreach (var _ in Db.WatchAsync(Orders.Prefix + "book-1", new() { Heartbeat = TimeSpan.FromSeconds(5) }, Cancel))
+        var timeout = TestContext.Current.CancellationToken;
+        await foreach (var _ in Db.WatchAsync(Orders.Prefix + "book-1", new() { Heartbeat = TimeSpan.FromSeconds(5) }, timeout))
         {
             if (await _http.GetFromJsonAsync<Order>("/orders/book-1", Cancel) is { Confirmed: true })
             {
@@ -56,7 +57,7 @@ public sealed class ShopTests(ShopFixture shop) : IClassFixture<ShopFixture>
         var reloaded = new TaskCompletionSource();
         using var listener = shop.Services.GetRequiredService<IOptionsMonitor<ShopOptions>>().OnChange(_ => reloaded.TrySetResult());
         await Db.PutAsync("shop/config/Shop/DiscountPercent", "25", cancel: Cancel);
-        await reloaded.Task.WaitAsync(Cancel);
+        await reloaded.Task.WaitAsync(TestContext.Current.CancellationToken);
 
         Assert.Equal(1500, (await _http.GetFromJsonAsync<Product>("/products/pen", Cancel))!.PriceCents);
     }

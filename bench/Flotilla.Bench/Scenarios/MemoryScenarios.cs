@@ -221,6 +221,8 @@ internal static class MemoryScenarios
         });
         await ChangeScenarios.DuringAsync(trial, clients, "backup", () => nodes.RunAsync("backup", $"{folder}/backup"));
         var growth = ChangeScenarios.AddShardAsync(nodes);
+
+        // The move may outlast this step. WhenAny ends the step at the timeout without throwing.
         await ChangeScenarios.DuringAsync(trial, clients, "a new shard", () => Task.WhenAny(growth.WaitAsync(4 * trial.Duration)));
         await trial.TimeAsync("its other slots, without clients", () => growth);
         await trial.TimeAsync("read back", () => ReadBackAsync(trial, nodes));

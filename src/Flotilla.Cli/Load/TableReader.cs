@@ -90,6 +90,11 @@ internal sealed class TableReader : RecordReader
         while (await ReadRowAsync(cancel))
         {
             var cells = Cells();
+            if (Array.Exists(cells, static cell => cell.Text.Length > ReplicaOptions.LongestValueBytes))
+            {
+                throw CellTooLong(_rows.LineNumber);
+            }
+
             if (_isPastHeader && Array.Exists(cells, static cell => !string.IsNullOrWhiteSpace(cell.Text)))
             {
                 return Parse(cells);
@@ -134,15 +139,17 @@ internal sealed class TableReader : RecordReader
     /// <summary>Returns the cells of the current row, corrected for irregular spaces after the separators.</summary>
     private Cell[] Cells()
     {
+        // A row of nothing but separators would take far more memory than its bytes.
+        if (_rows.FieldCount > ReplicaOptions.LongestKeyBytes + ReplicaOptions.LongestValueBytes)
+        {
+            throw CellTooLong(_rows.LineNumber);
+        }
+
         var cells = new Cell[_rows.FieldCount];
         for (var i = 0; i < cells.Length; i++)
         {
             var text = _rows.GetString(i);
             cells[i] = text.StartsWith(QuotePaddingFilter.QuotedMark) ? new(text[1..], IsQuoted: true) : new(text, IsQuoted: false);
-            if (cells[i].Text.Length > ReplicaOptions.LongestValueBytes)
-            {
-                throw CellTooLong(_rows.LineNumber);
-            }
         }
 
         if (_header.PadsPlainCells)

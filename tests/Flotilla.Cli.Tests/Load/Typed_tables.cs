@@ -70,6 +70,14 @@ public sealed class Typed_tables
     public async Task A_last_row_without_the_space_after_its_separator_keeps_its_key(string row, string record) =>
         Assert.Equal($"k=v|{record}", (await ReadAsync("a.csv", $"key, value\nk, v\n{row}")).Records);
 
+    [Theory, Slow, InlineData(","), InlineData("some text,")]
+    public async Task A_cell_with_bare_commas_is_refused_if_it_is_too_long(string part)
+    {
+        var value = string.Concat(Enumerable.Repeat(part, (5 << 20) / part.Length));
+        var refusal = await Assert.ThrowsAsync<IOException>(() => ReadAsync("a.csv", $"key, value\na, 1\nb, {value}\n"));
+        Assert.StartsWith("line 3: a cell is longer", refusal.Message, StringComparison.Ordinal);
+    }
+
     [Fact]
     public async Task The_first_key_of_a_spreadsheet_may_span_lines() =>
         Assert.Equal(("a\nb=1|c=2", ""), await ReadAsync("a.tsv", "\"a\nb\"\t1\nc\t2\n"));

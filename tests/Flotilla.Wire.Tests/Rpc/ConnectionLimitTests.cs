@@ -14,32 +14,19 @@ public sealed class ConnectionLimitTests
     private const string ForPeers = "/flotilla.peer.v1.Peer/Get";
 
     [Fact]
-    public async Task A_full_listener_refuses_clients_with_words_and_lets_other_nodes_in()
+    public async Task A_full_listener_refuses_clients_with_words()
     {
-        var release = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
-        var began = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
-        var services = new RpcServices();
-        services.Unary<GetRequest, GetResponse>(ForClients, GetRequest.Parser, async (_, _) =>
-        {
-            began.TrySetResult();
-            await release.Task;
-            return new GetResponse();
-        });
-        services.Unary<GetRequest, GetResponse>(
-            ForPeers, GetRequest.Parser, static (_, _) => ValueTask.FromResult<RpcReply<GetResponse>>(new GetResponse()));
-        await using var listener = await RpcListener.StartAsync(
-            new HostPort("127.0.0.1", 0), services, maxConnections: 2, cancellation: TestContext.Current.CancellationToken);
-        using var busy = new RpcChannel(new HostPort("127.0.0.1", listener.Port));
-        using var late = new RpcChannel(new HostPort("127.0.0.1", listener.Port));
-        var held = GetAsync(busy, ForClients);
-        await began.Task.WaitAsync(RpcFixture.Timeout, TestContext.Current.CancellationToken);
-
-        var refusal = await Assert.ThrowsAsync<RpcException>(() => GetAsync(late, ForClients));
+        await using var listener = await FullListener.StartAsync();
+        var refusal = await Assert.ThrowsAsync<RpcException>(() => listener.CallOnNewConnectionAsync(ForClients));
         Assert.Equal(RpcCode.ResourceExhausted, refusal.Status.Code);
-        await GetAsync(late, ForPeers);
+    }
 
-        release.SetResult();
-        await held;
+    [Fact]
+    public async Task A_full_listener_lets_other_nodes_in()
+    {
+        await using var listener = await FullListener.StartAsync();
+        await listener.CallOnNewConnectionAsync(ForPeers);
+        Assert.Equal(0, listener.Connections.Replaced);
     }
 
     [SimulatedFact]
@@ -76,4 +63,53 @@ public sealed class ConnectionLimitTests
             GetResponse.Parser,
             RpcFixture.Timeout,
             TestContext.Current.CancellationToken);
+
+    /// <summary>A listener that serves one connection, on which a call is in progress, and accepts one more beyond that limit.</summary>
+    private sealed class FullListener : IAsyncDisposable
+    {
+        private readonly TaskCompletionSource _began = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        private readonly TaskCompletionSource _release = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        private readonly List<RpcChannel> _channels = [];
+        private RpcListener _listener = null!;
+        private Task _heldCall = Task.CompletedTask;
+
+        public ConnectionLimit Connections => _listener.Connections;
+
+        public static async Task<FullListener> StartAsync()
+        {
+            var full = new FullListener();
+            var services = new RpcServices();
+            services.Unary<GetRequest, GetResponse>(ForClients, GetRequest.Parser, async (_, _) =>
+            {
+                full._began.TrySetResult();
+                await full._release.Task;
+                return new GetResponse();
+            });
+            services.Unary<GetRequest, GetResponse>(
+                ForPeers, GetRequest.Parser, static (_, _) => ValueTask.FromResult<RpcReply<GetResponse>>(new GetResponse()));
+            full._listener = await RpcListener.StartAsync(new HostPort("127.0.0.1", 0), services, maxConnections: 2);
+            full._heldCall = full.CallOnNewConnectionAsync(ForClients);
+            await full._began.Task.Within(RpcFixture.Timeout);
+            return full;
+        }
+
+        /// <summary>
+        /// Makes one call, and leaves its connection open. A channel is never used twice: if its second call comes before .NET has put the
+        /// first connection into the pool, .NET opens another connection, and the full listener closes the first one for it.
+        /// </summary>
+        public Task CallOnNewConnectionAsync(string path)
+        {
+            var channel = new RpcChannel(new HostPort("127.0.0.1", _listener.Port));
+            _channels.Add(channel);
+            return GetAsync(channel, path);
+        }
+
+        public async ValueTask DisposeAsync()
+        {
+            _release.SetResult();
+            await _heldCall; // Fails the test if the listener has closed the busy connection.
+            _channels.ForEach(static channel => channel.Dispose());
+            await _listener.DisposeAsync();
+        }
+    }
 }

@@ -1,4 +1,5 @@
 using Flotilla.Node.Tests.Clusters;
+using Flotilla.Primitives;
 using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
@@ -157,6 +158,33 @@ public sealed class RecoverTests
         await survivor.Changes.RecoverAsync(Shard, confirmed: true, TimeSpan.Zero).EndsAsync(ChangeCode.Refused);
         await survivor.Changes.RecoverAsync(Shard, confirmed: true, TimeSpan.FromSeconds(5)).EndsAsync(ChangeCode.Done);
         await survivor.Gateway.WriteAsync("k", "v");
+    }
+
+    [SimulatedTheory(Seeds = "1"), Slow, InlineData(FormatLevel.Placement - 1), InlineData(FormatLevel.Newest)]
+    public async Task A_shard_is_recovered_if_only_the_new_voters_of_its_joint_configuration_have_lost_their_majority(int level)
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1, change: options => options with { Level = level });
+        await cluster[0].Gateway.WriteAsync("k", "v");
+        var added = await cluster.JoinThroughAsync(0);
+        await Claim.PassAsync(0.1);
+        cluster.World.Stepped += PartitionBeforeTheCommit;
+        await cluster[0].Changes.AddNodeAsync(added.Options.NodeId, added.Rpc, ShardChoice.All, TimeSpan.FromSeconds(2));
+        cluster.World.Stepped -= PartitionBeforeTheCommit;
+        Assert.Equal(Standing.Voter, Assert.Single(added.Gateway.Status.Local).Standing);
+        await cluster.InTurnAsync(static node => node.KillAsync(), 2, 3);
+        await Claim.ThroughoutAsync(3, () => cluster.LeaderOf(Shard) < 0, "two of the four new voters elect nobody");
+
+        await cluster[0].Changes.RecoverAsync(Shard, confirmed: true, ChangeTimeout).EndsAsync(ChangeCode.Done);
+        Assert.Equal("v", await cluster[0].Gateway.ReadAsync("k"));
+
+        // n3 never gets the joint configuration. n4 gets it, but is partitioned before it has synced and acknowledged the entry.
+        void PartitionBeforeTheCommit(object? sender, EventArgs args)
+        {
+            if (added.Gateway.Status.Local is [var replica])
+            {
+                cluster.Isolate(replica.Standing == Standing.Voter ? 3 : 2);
+            }
+        }
     }
 
     /// <summary>Kills n1 and n2 once n3 has all writes. There is nothing to recover until n3 has noticed that nobody leads.</summary>

@@ -1,6 +1,7 @@
 using Flotilla.Node.Cluster;
 using Flotilla.Primitives;
 using Flotilla.Raft;
+using Flotilla.Raft.Membership;
 using Flotilla.Raft.Quorum;
 using Flotilla.Wire.Peers;
 
@@ -24,21 +25,26 @@ internal sealed record SurveyReplica : AdminRequest
     {
         var raft = replica.Raft;
         var warning = raft.Level < FormatLevel.Recovery ? VersionsMayRepeat : null;
-        return new SurveyReply(StateOf(raft, context.Cluster), raft.Log.LastIndex, raft.Log.LastTerm, warning);
+        return new SurveyReply(StateOf(raft, context), raft.Log.LastIndex, raft.Log.LastTerm, warning);
     });
 
-    private static SurveyedState StateOf(Raft.Raft raft, ClusterState cluster) => raft switch
+    private static SurveyedState StateOf(Raft.Raft raft, AdminContext context) => raft switch
     {
         { MayRecover: false } => SurveyedState.Unusable,
         { IsListening: true } => SurveyedState.Starting,
         { Leader.IsNone: false } => SurveyedState.HasLeader,
-        { Level: >= FormatLevel.Placement, Configuration: { IsJoint: true } joint }
-            when LacksMajority(joint.OldVoters, cluster) || LacksMajority(joint.Voters, cluster) => SurveyedState.LacksJointMajority,
+        { Configuration: { IsJoint: true } joint } when LacksMajority(joint, context.Cluster) && !OlderReleaseMayAsk(context) =>
+            SurveyedState.LacksJointMajority,
         _ => SurveyedState.Leaderless,
     };
 
-    private static bool LacksMajority(IReadOnlyCollection<NodeId> voters, ClusterState cluster) =>
-        voters.Count(cluster.IsAlive) < Majority.Of(voters.Count);
+    private static bool LacksMajority(Configuration joint, ClusterState cluster) =>
+        joint.OldVoters.Count(cluster.IsAlive) < Majority.Of(joint.OldVoters.Count)
+        || joint.Voters.Count(cluster.IsAlive) < Majority.Of(joint.Voters.Count);
+
+    // Releases before 1.9.0 do not know the state LacksJointMajority. They would pass over this replica, whose log may be the newest.
+    private static bool OlderReleaseMayAsk(AdminContext context) =>
+        context.Services.Transport.Links.Any(static link => link.Session?.Remote.Release.Newest < FormatLevel.Placement);
 }
 
 /// <summary>The state of a replica, as far as it matters for a recovery.</summary>

@@ -177,7 +177,7 @@ public sealed class PublishTests
         Assert.Null(await subscriber.ReadAsync().Within(TimeSpan.FromSeconds(0.1)));
     }
 
-    [SimulatedFact(Seeds = "1..3"), Slow]
+    [SimulatedFact(Seeds = "1..3"), Slow, Trait("Hazard", "57")]
     public async Task A_restarted_node_does_not_disconnect_its_subscribers_because_of_a_node_that_was_removed()
     {
         var cluster = await SimulatedCluster.StartAsync(3);

@@ -268,13 +268,11 @@ internal sealed class CopyRedisCommand : CliCommand
                 output.WriteLine($"compared {report.Compared:N0} keys{deleted}");
             }
 
-            foreach (var (title, findings) in new[] { ("differences", report.Differences), ("can't be copied", report.NotCopied) })
+            // An inconclusive check has counted nothing, and "differences: 0" would suggest that both sides are equal.
+            if (report.Verdict is not { Conclusive: false })
             {
-                output.WriteLine($"{title}: {findings.Sum(static finding => finding.Keys):N0}");
-                foreach (var (reason, keys, examples) in findings)
-                {
-                    output.WriteLine($"{keys,11:N0}  {reason}: {string.Join(' ', examples.Select(static key => $"\"{key}\""))}");
-                }
+                PrintFindings(output, "differences", report.Differences);
+                PrintFindings(output, "can't be copied", report.NotCopied);
             }
 
             if (report.Verdict is { } verdict)
@@ -290,6 +288,15 @@ internal sealed class CopyRedisCommand : CliCommand
             { NotCopied.Count: > 0 } => ExitCode.NotAllCopied,
             _ => ExitCode.Done,
         };
+    }
+
+    private static void PrintFindings(TextWriter output, string title, IReadOnlyList<Finding> findings)
+    {
+        output.WriteLine($"{title}: {findings.Sum(static finding => finding.Keys):N0}");
+        foreach (var (reason, keys, examples) in findings)
+        {
+            output.WriteLine($"{keys,11:N0}  {reason}: {string.Join(' ', examples.Select(static key => $"\"{key}\""))}");
+        }
     }
 
     // Copies and compares, and remembers how far earlier attempts got. Each restart of Redis causes another attempt. `copyName` identifies

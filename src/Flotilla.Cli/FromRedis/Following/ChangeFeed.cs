@@ -37,7 +37,7 @@ internal sealed class ChangeFeed(RedisLink master, byte[] match) : IDisposable
     public async Task OpenAsync(TimeSpan timeout, CopyRetries retries)
     {
         _queries = new FeedConnection(await master.DetachAsync(), master.Address, timeout, retries);
-        State = await ServerState.ReadAsync(QueryAsync);
+        State = await ReadStateAsync();
         if (State.Role is null)
         {
             throw new CopyException($"Redis at {master.Address} refuses INFO, which --follow needs");
@@ -65,7 +65,7 @@ internal sealed class ChangeFeed(RedisLink master, byte[] match) : IDisposable
     /// <exception cref="CopyException">There was a <see cref="Gap"/>.</exception>
     public async Task<byte[][]> PollAsync()
     {
-        var state = await ServerState.ReadAsync(QueryAsync);
+        var state = await ReadStateAsync();
 
         // Redis sends invalidations at the end of an iteration of its event loop, so they may follow the reply to the first PING. The
         // second PING runs in a later iteration, so its reply follows them.
@@ -87,6 +87,9 @@ internal sealed class ChangeFeed(RedisLink master, byte[] match) : IDisposable
         _changed.Clear();
         return changed;
     }
+
+    /// <summary>The server's present state. Unlike <see cref="State"/>, it counts every change that a poll has returned.</summary>
+    public Task<ServerState> ReadStateAsync() => ServerState.ReadAsync(QueryAsync);
 
     /// <summary>Closes the connections, which ends the subscription.</summary>
     public void Dispose()

@@ -84,6 +84,11 @@ internal sealed class Follower(RedisUrl url, FollowOptions options)
             throw new CopyException($"{hungNode}. Nothing was written");
         }
 
+        if (await target.FindClockSkewAsync(TimeSpan.FromMilliseconds(options.ToleranceMs)) is { } skew)
+        {
+            throw new CopyException($"{skew}, so keys would expire at the wrong time. Nothing was written. Correct the clock");
+        }
+
         await target.BeginAsync();
         using (_lastFeeds = await SourceFeeds.OpenAsync(url, options, retries.Stop))
         {

@@ -20,7 +20,7 @@ internal sealed class LagLine(Shell shell, PendingChanges pending, SourceFeeds f
     public void Count(int changes)
     {
         _changes += changes;
-        if (feeds.WritesSince(_states) != WriteActivity.None)
+        if (feeds.WritesBetween(_states, feeds.States) != WriteActivity.None)
         {
             _writtenAtMs = shell.Time.MonotonicMs();
             _states = feeds.States;

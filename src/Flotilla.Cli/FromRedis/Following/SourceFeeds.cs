@@ -90,10 +90,13 @@ internal sealed class SourceFeeds : IDisposable
         }
     }
 
-    /// <summary>Whether clients have written between the poll that had these <see cref="States"/> and the last poll.</summary>
-    public WriteActivity WritesSince(ServerState[] earlier)
+    /// <summary>The present state of each master. It counts every change that a poll has returned.</summary>
+    public Task<ServerState[]> ReadStatesAsync() => Task.WhenAll(_feeds.Select(static feed => feed.ReadStateAsync()));
+
+    /// <summary>Whether clients have written between two states of the masters.</summary>
+    public WriteActivity WritesBetween(ServerState[] earlier, ServerState[] later)
     {
-        var masters = earlier.Zip(States, static (then, now) => (IsReset: now.LastSave != then.LastSave, Writes: now.Writes - then.Writes))
+        var masters = earlier.Zip(later, static (then, now) => (IsReset: now.LastSave != then.LastSave, Writes: now.Writes - then.Writes))
             .ToList();
         if (masters.Exists(static master => master.Writes > 0))
         {

@@ -14,6 +14,9 @@ namespace Flotilla.Cli.FromRedis.Following;
 /// <param name="retries">Decides how long to retry.</param>
 internal sealed class TargetCheck(FlotillaClient client, CopyRetries retries)
 {
+    // The header Date has whole seconds, and a server renews it once a second.
+    private static readonly TimeSpan DateResolution = TimeSpan.FromSeconds(2);
+
     private IReadOnlyList<QuotaDocument> _quotasAtStart = [];
 
     /// <summary>Notes how much the quotas have evicted so far. Call it before the first write.</summary>
@@ -48,6 +51,22 @@ internal sealed class TargetCheck(FlotillaClient client, CopyRetries retries)
         return null;
     }
 
+    /// <summary>
+    /// Says by how much this machine's clock differs from Flotilla's; null if the difference is within the tolerance. The expiry of a
+    /// collection is sent as a time by this machine's clock, so with a wrong clock the collection would expire early or late.
+    /// </summary>
+    public async Task<string?> FindClockSkewAsync(TimeSpan tolerance)
+    {
+        var date = await retries.RepeatAsync(async () => await ReadDateAsync() is { } read
+            ? (read, CallOutcome.Ok, null)
+            : (default(DateTimeOffset), CallOutcome.Unavailable, new CallError("unreachable", "no endpoint has sent its time", 0)));
+        var ahead = retries.Time.GetUtcNow() - date;
+        var direction = ahead > TimeSpan.Zero ? "ahead of" : "behind";
+        return ahead.Duration() > tolerance + DateResolution
+            ? $"the clock of this machine is {ahead.Duration().TotalSeconds:0} s {direction} Flotilla's"
+            : null;
+    }
+
     /// <summary>Counts the records that quotas have evicted from the copied keys since <see cref="BeginAsync"/>.</summary>
     public async Task ReportEvictionsAsync(RedisSource source, Findings notCopied)
     {
@@ -79,6 +98,38 @@ internal sealed class TargetCheck(FlotillaClient client, CopyRetries retries)
 
     private Task<StatusDocument> ReadStatusAsync() => retries.ReadAsync(() => client.StatusAsync(retries.Stop));
 
-    private async Task<IReadOnlyList<QuotaDocument>> ReadQuotasAsync() =>
-        (await retries.ReadAsync(() => client.QuotasAsync(retries.Stop))).Quotas;
+    // A sum lacks the evictions of a shard whose leader has not answered, as during an election. So this waits for complete sums.
+    private async Task<IReadOnlyList<QuotaDocument>> ReadQuotasAsync()
+    {
+        var report = await retries.ReadAsync(async () =>
+        {
+            var result = await client.QuotasAsync(retries.Stop);
+            return result.Document?.Quotas.FirstOrDefault(static quota => quota is { Evict: true, Counted: false }) is { } partial
+                ? new DocumentResult<QuotasDocument>(
+                    CallOutcome.Unavailable, null, new CallError("no_quorum", $"a shard has not reported on the quota {partial.Prefix}", 0))
+                : result;
+        });
+        return report.Quotas;
+    }
+
+    // The HTTP header Date of the first endpoint that answers.
+    private async Task<DateTimeOffset?> ReadDateAsync()
+    {
+        var options = client.Options;
+        using var http = DirectHttp.Client(options.ConnectTimeout, options.Timeout, options.Credentials, options.TimeProvider);
+        foreach (var endpoint in options.Endpoints)
+        {
+            try
+            {
+                using var response = await http.GetAsync(new Uri($"http://{endpoint}/livez"), retries.Stop);
+                return response.Headers.Date;
+            }
+            catch (Exception e) when (e is HttpRequestException or OperationCanceledException && !retries.Stop.IsCancellationRequested)
+            {
+                // Try the next endpoint.
+            }
+        }
+
+        return null;
+    }
 }

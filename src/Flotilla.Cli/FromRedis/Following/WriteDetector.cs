@@ -37,7 +37,8 @@ internal sealed class WriteDetector(SessionState session, SourceFeeds feeds, Red
             }
         }
 
-        var activity = feeds.WritesSince(_statesAtStart);
+        // A poll reads the counters before it takes the keys, so its own counters may lack the write of a reported key.
+        var activity = feeds.WritesBetween(_statesAtStart, await feeds.ReadStatesAsync());
         if (activity != WriteActivity.None && present.Count > 0)
         {
             return Written(present);

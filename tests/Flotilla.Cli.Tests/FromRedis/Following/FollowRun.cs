@@ -14,11 +14,18 @@ internal sealed class FollowRun : IAsyncDisposable
     // The length of the messages that earlier waits have consumed.
     private int _seen;
 
-    public FollowRun(Env env, string url, params string[] flags) =>
-        _running = RunAsync(env, ["copy-redis", url, "--follow", "--output", "json", .. flags]);
+    public FollowRun(Env env, string url, params string[] flags)
+        : this(env, [url, "--output", "json", .. flags])
+    {
+    }
+
+    private FollowRun(Env env, string[] arguments) => _running = RunAsync(env, ["copy-redis", "--follow", .. arguments]);
 
     /// <summary>The messages after the one that was last waited for.</summary>
     public string NewMessages => _messages.ToString()[_seen..];
+
+    /// <summary>Starts a command that prints its report as text, and not as JSON.</summary>
+    public static FollowRun WithText(Env env, params string[] arguments) => new(env, arguments);
 
     /// <summary>Waits for each text in turn.</summary>
     public async Task SaysAsync(params string[] texts)

@@ -32,6 +32,17 @@ public sealed class Following_changes : CopyTest
         Assert.Equal(3, (await FlotillaAsync("get a")).Exit);
     }
 
+    [Theory]
+    [InlineData(-10, "s behind Flotilla's")]
+    [InlineData(10, "s ahead of Flotilla's")]
+    public async Task A_wrong_clock_is_refused_before_anything_is_written(int minutes, string message)
+    {
+        await Redis.DoAsync("RPUSH jobs 1", "EXPIRE jobs 300");
+        await using var follow = new FollowRun(Env.With(new WrongClock(TimeSpan.FromMinutes(minutes))), Redis.Url);
+        Says(message, await follow.EndsAsync(1));
+        Assert.Empty(Cluster[0].Applied);
+    }
+
     [Fact]
     public async Task A_replica_is_refused()
     {
@@ -173,5 +184,10 @@ public sealed class Following_changes : CopyTest
         await using var follow = new FollowRun(Env, Redis.Url, "--quiet-period", "1ms");
         await follow.SaysAsync("following: lag 0.0 s, 0 keys waiting, 0 changes/s, no writes for ");
         Assert.Equal(1, (await follow.FinishAsync(0)).Compared);
+    }
+
+    private sealed class WrongClock(TimeSpan ahead) : ManualClock(Pauses.Slept)
+    {
+        public override DateTimeOffset GetUtcNow() => base.GetUtcNow() + ahead;
     }
 }

@@ -1,9 +1,11 @@
 using System.Net;
 using System.Net.Sockets;
+using Flotilla.Backup.Rebuild;
 using Flotilla.Cli.FromRedis;
 using Flotilla.Cli.FromRedis.Following;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Client;
+using Flotilla.Contracts.Http;
 
 namespace Flotilla.Cli.Tests.FromRedis.Following;
 
@@ -94,15 +96,34 @@ public sealed class Following_under_faults
         var port = flotilla.Nodes[2].Http.Port;
         using var client = new FlotillaClient(new FlotillaClientOptions { Endpoints = [flotilla.Nodes[0].Http] });
         var check = new TargetCheck(client, new CopyRetries(Terminal.SilentShell(), TimeSpan.FromMinutes(1)));
+        await Eventually.IsTrueAsync(async () => await ReadThirdNodeAsync() is { Http: not null }, "n1 knows the address of n3");
         await flotilla.Nodes[2].AbortAsync();
-        await Eventually.IsTrueAsync(
-            async () => (await client.StatusAsync()).Document?.Nodes.Any(static node => !node.Alive) == true, "n3 counts as down");
+        await Eventually.IsTrueAsync(async () => await ReadThirdNodeAsync() is { Alive: false }, "n3 counts as down");
         Assert.Null(await check.FindHungNodeAsync());
 
         // The kernel accepts connections for a paused process, and nobody answers them.
         using var paused = new TcpListener(IPAddress.Loopback, port);
         paused.Start();
         Assert.StartsWith("node n3 of Flotilla hangs", await check.FindHungNodeAsync(), StringComparison.Ordinal);
+
+        async Task<NodeDocument?> ReadThirdNodeAsync() =>
+            (await client.StatusAsync()).Document?.Nodes.FirstOrDefault(static node => node.Id is "n3");
+    }
+
+    [Fact]
+    public async Task Evictions_are_not_counted_while_a_shard_has_no_leader()
+    {
+        await using var flotilla = await RealCluster.StartAsync(3, shards: 1);
+        Assert.Equal(0, (await Terminal.RunAsync(["quota", "set", "cache:", "1MiB", "--evict", "--yes"], flotilla.Env)).Exit);
+        using var client = new FlotillaClient(new FlotillaClientOptions { Endpoints = [flotilla.Nodes[0].Http] });
+        await new TargetCheck(client, new CopyRetries(Terminal.SilentShell(), TimeSpan.FromMinutes(1))).BeginAsync();
+
+        Assert.Equal(0, (await Terminal.RunAsync(["transfer-leader", "1", "n2"], flotilla.Env)).Exit);
+        await flotilla.Nodes[2].AbortAsync();
+        await flotilla.Nodes[1].AbortAsync();
+        var impatient = new TargetCheck(client, new CopyRetries(Terminal.SilentShell(), TimeSpan.FromMilliseconds(1)));
+        var failure = await Assert.ThrowsAsync<CopyException>(impatient.BeginAsync);
+        Assert.Contains("a shard has not reported on the quota cache:", failure.Message, StringComparison.Ordinal);
     }
 
     [Fact]

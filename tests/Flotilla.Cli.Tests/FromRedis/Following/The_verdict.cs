@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Client;
 
@@ -42,6 +43,36 @@ public sealed class The_verdict : CopyTest
         Volatile.Write(ref isArmed, 1);
         Assert.Equal(exit == 0, (await follow.FinishAsync(exit)).Verdict!.Safe);
         Assert.Equal(0, Volatile.Read(ref isArmed));
+    }
+
+    [Fact]
+    public async Task A_single_write_in_the_middle_of_a_poll_counts_although_another_database_has_keys()
+    {
+        await Redis.DoAsync("SET a 1", "XADD events 1 n 1", "SELECT 1", "SET uncopied 1", "SELECT 0");
+
+        // The final check reads the stream's state. A poll sends PING after it has read the counters, and before it takes the keys.
+        var awaited = new ConcurrentQueue<string>();
+        await using var relay = new Relay(Redis)
+        {
+            OnCommands = sent => awaited.TryPeek(out var next) && sent.Contains(next, StringComparison.Ordinal)
+                && awaited.TryDequeue(out var seen) && seen is "PING"
+                    ? Redis.DoAsync("SET a 2")
+                    : Task.CompletedTask,
+        };
+        await using var follow = new FollowRun(Env, $"{relay.Url}/0", "--quiet-period", "1ms");
+        await follow.SaysAsync("caught up");
+        awaited = new(["XINFO", "PING"]);
+        Assert.Equal("Redis is still being written, for example \"a\"", (await follow.FinishAsync(12)).Verdict!.Reason);
+    }
+
+    [Fact]
+    public async Task A_check_that_ends_early_prints_no_count_of_differences()
+    {
+        await using var writer = new MixedWriter(Redis, "", 0);
+        await using var follow = FollowRun.WithText(Env, Redis.Url, "--quiet-period", "1h");
+        await follow.SaysAsync("caught up");
+        await follow.InterruptAsync();
+        Assert.StartsWith("NOT safe to switch", (await follow.EndsAsync(12)).Out, StringComparison.Ordinal);
     }
 
     [Fact, Slow]

@@ -3,9 +3,10 @@
 #
 #   tests/soak/from-redis.sh keys [KEYS]   a million keys under 2,000 writes a second; the pause may be a tenth of the time of the copy
 #   tests/soak/from-redis.sh hangfire      a running Hangfire application; every job that it has enqueued must run
+#   tests/soak/from-redis.sh named         the same in database 0 and with a prefix without braces, which needs a named database
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-[[ $* =~ ^(keys(\ [0-9]+)?|hangfire)$ ]] || { sed -n 's/^#   //p' tests/soak/from-redis.sh >&2; exit 2; }
+[[ $* =~ ^(keys(\ [0-9]+)?|hangfire|named)$ ]] || { sed -n 's/^#   //p' tests/soak/from-redis.sh >&2; exit 2; }
 . scripts/shared/needs.sh
 needs bc curl python3 redis-server redis-cli:redis-server
 [ -n "${NO_BUILD:-}" ] || ./flotilla --version > /dev/null
@@ -13,6 +14,10 @@ flotilla=(dotnet src/Flotilla.Cli/bin/Release/net11.0/flotilla.dll)
 . tests/soak/nodes.sh
 resp=18431 sentinel=18441 redis=18451
 export FLOTILLA_ENDPOINT=127.0.0.1:${http[0]}
+node_flags=() copy_flags=() hangfire_storage=(2 '{hangfire}:')
+if [ "$1" = named ]; then
+    node_flags=(--resp-database shop) copy_flags=(--into-database shop) hangfire_storage=(0 myapp:)
+fi
 
 # wait_for WHAT COMMAND…: waits for five minutes at most.
 wait_for() {
@@ -29,7 +34,8 @@ redis_serves() { redis-cli -p $redis ping > /dev/null 2>&1; }
 start_servers() {
     local i cluster=n1=127.0.0.1:${rpc[0]},n2=127.0.0.1:${rpc[1]},n3=127.0.0.1:${rpc[2]}
     for i in 0 1 2; do
-        start_node $i --initial-cluster "$cluster" --resp "127.0.0.1:$((resp + i))" --resp-sentinel "127.0.0.1:$((sentinel + i))"
+        start_node $i --initial-cluster "$cluster" --resp "127.0.0.1:$((resp + i))" --resp-sentinel "127.0.0.1:$((sentinel + i))" \
+            "${node_flags[@]}"
     done
     redis-server --port $redis --bind 127.0.0.1 --dir "$work" --save "" > "$work/redis.log" &
     pids+=($!)
@@ -43,7 +49,7 @@ start_servers() {
 # Steps 1 and 2. Job control keeps SIGINT enabled for a command in the background.
 follow() {
     set -m
-    "${flotilla[@]}" copy-redis redis://127.0.0.1:$redis --follow 2> "$work/follow.log" &
+    "${flotilla[@]}" copy-redis redis://127.0.0.1:$redis --follow "${copy_flags[@]}" 2> "$work/follow.log" &
     follower=$!
     set +m
     pids+=("$follower")
@@ -81,7 +87,7 @@ move_keys() {
 
 # start_hangfire CONNECTION JOBS: sets app.
 start_hangfire() {
-    dotnet artifacts/hangfire/hangfire.dll "$1" "$work" "$2" >> "$work/hangfire.log" 2>&1 &
+    dotnet artifacts/hangfire/hangfire.dll "$1" "$work" "$2" "${hangfire_storage[@]}" >> "$work/hangfire.log" 2>&1 &
     app=$!
     pids+=("$app")
 }

@@ -1,10 +1,11 @@
-// hangfire CONNECTION FOLDER enqueue|work: the Hangfire server of docs/dotnet/hangfire.md. With "enqueue" it also enqueues jobs faster than
-// it runs them, until SIGTERM. The files in the folder list the jobs that were enqueued and done. See ../from-redis.sh.
+// hangfire CONNECTION FOLDER enqueue|work DATABASE PREFIX: the Hangfire server of docs/dotnet/hangfire.md. With "enqueue" it also enqueues
+// jobs faster than it runs them, until SIGTERM. The files in the folder list the jobs that were enqueued and done. See ../from-redis.sh.
 #:package Hangfire.NetCore@1.8.*
 #:package Hangfire.Redis.StackExchange@1.12.*
 #:package Microsoft.Extensions.Hosting@10.*
 #:package Newtonsoft.Json@13.*
 #:package StackExchange.Redis@3.*
+using System.Globalization;
 using Hangfire;
 using Hangfire.Redis.StackExchange;
 using Microsoft.Extensions.DependencyInjection;
@@ -14,7 +15,8 @@ using StackExchange.Redis;
 Directory.SetCurrentDirectory(args[1]);
 await using var redis = await ConnectionMultiplexer.ConnectAsync(args[0]);
 var builder = Host.CreateEmptyApplicationBuilder(settings: null);
-builder.Services.AddHangfire(hangfire => hangfire.UseRedisStorage(redis, new RedisStorageOptions { Db = 2 }));
+var storage = new RedisStorageOptions { Db = int.Parse(args[3], CultureInfo.InvariantCulture), Prefix = args[4] };
+builder.Services.AddHangfire(hangfire => hangfire.UseRedisStorage(redis, storage));
 builder.Services.AddHangfireServer(static server =>
 {
     server.WorkerCount = 4;

@@ -53,10 +53,11 @@ internal sealed class Faults(Fleet fleet, Plan plan, Journal journal, Node spare
     });
 
     /// <summary>A shard that followed a clock that is ahead would expire the leases of locks and jobs.</summary>
-    private Task JumpClockAsync(Node[] candidates)
+    private async Task JumpClockAsync(Node[] _)
     {
-        var node = candidates[0];
-        return StrikeAsync(HappeningKind.LargeFault, $"clock of {node.Id} jumps", async () =>
+        // Only a leader's clock sets a shard's time.
+        var node = (await fleet.ByLeadershipsAsync())[^1];
+        await StrikeAsync(HappeningKind.LargeFault, $"clock of {node.Id} jumps", async () =>
         {
             foreach (var (hours, warning) in new[] { (1, "ahead"), (-1, "behind") })
             {

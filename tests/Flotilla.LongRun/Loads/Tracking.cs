@@ -33,6 +33,11 @@ internal sealed class Tracking(Fleet fleet, FlotillaDatabase db) : Load, IDispos
     public override async Task<string> CheckAsync()
     {
         await CheckCachesAsync();
+        foreach (var (node, connection) in fleet.Nodes.Zip(_connections).Where(static pair => pair.First.IsMember))
+        {
+            await CheckInvalidationAsync(node, connection);
+        }
+
         Claim.That(_hits > _misses / 2, $"only {_hits} reads were cached, and {_misses} were not");
         return $"no cache kept a value after {_replacedAt.Count:N0} writes; {_hits:N0} reads were cached, and {_misses:N0} were not";
     }
@@ -65,10 +70,24 @@ internal sealed class Tracking(Fleet fleet, FlotillaDatabase db) : Load, IDispos
         }
         catch (IOException)
         {
-            // As a Redis library does, the client starts again with an empty cache.
-            _connections[client]?.Dispose();
-            _connections[client] = null;
+            // As with a Redis library, an error reply keeps the cache, and a new connection begins with an empty one.
+            if (_connections[client] is { HasEnded: true } ended)
+            {
+                ended.Dispose();
+                _connections[client] = null;
+            }
         }
+    }
+
+    /// <summary>A client that can't connect has an empty cache, which passes every other check.</summary>
+    private async Task CheckInvalidationAsync(Node node, TrackingConnection? connection)
+    {
+        Claim.That(connection is { HasEnded: false }, $"the client of {node.Id} has no connection");
+        var key = Keys[0];
+        await connection.GetAsync(key);
+        await db.IncrementAsync(key);
+        await Claim.WithinAsync(Verdict.EffectOfFault, () =>
+            Task.FromResult(connection.Cache.ContainsKey(key) ? $"the client of {node.Id} has had no invalidation for {key}" : null));
     }
 
     private Task CheckCachesAsync()

@@ -29,7 +29,10 @@ internal sealed class TrackingConnection : IDisposable
     /// <summary>The values that the node has not invalidated. Empty once the connection has ended.</summary>
     public IReadOnlyDictionary<string, long> Cache => _cache;
 
-    /// <exception cref="IOException">The node is down, or refuses a command.</exception>
+    /// <summary>Whether the connection has ended.</summary>
+    public bool HasEnded => _reading.IsCompleted;
+
+    /// <exception cref="IOException">The node is down, or reports an outage.</exception>
     public static async Task<TrackingConnection> OpenAsync(Fleet fleet, Node node)
     {
         var socket = new Socket(SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
@@ -56,7 +59,7 @@ internal sealed class TrackingConnection : IDisposable
     }
 
     /// <summary>Reads a counter from the node, and caches it.</summary>
-    /// <exception cref="IOException">The connection has ended, or the node has answered with an error.</exception>
+    /// <exception cref="IOException">The connection has ended, or the node reports an outage.</exception>
     public async Task<long> GetAsync(string key) => Number((await CallAsync($"GET {key}", key))!);
 
     public void Dispose()
@@ -64,6 +67,8 @@ internal sealed class TrackingConnection : IDisposable
         _reader.Dispose();
         _stream.Dispose();
     }
+
+    private static bool IsOutage(string error) => error.Split(' ')[0] is "-CLUSTERDOWN" or "-UNAVAILABLE" or "-TRYAGAIN" or "-LOADING";
 
     private static long Number(object text) => long.Parse((string)text, CultureInfo.InvariantCulture);
 
@@ -91,6 +96,7 @@ internal sealed class TrackingConnection : IDisposable
                 }
                 else if (line[0] == '-')
                 {
+                    Claim.That(IsOutage(line), $"a client with a cache has got the error {line}");
                     _request.Reply.SetException(new IOException(line));
                 }
                 else

@@ -11,4 +11,5 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 [ -n "${NO_BUILD:-}" ] || dotnet build -c Release -v q -nologo tests/Flotilla.Cluster.Tests
 export FLOTILLA_SOAK=1 FLOTILLA_MEMORY_MIB=256 FLOTILLA_MEMORY_MODES=${*:-raft quorum}
-exec dotnet run -c Release --no-build --project tests/Flotilla.Cluster.Tests -- -class Flotilla.Cluster.Tests.FullMemoryTests -showliveoutput -parallelMode none
+exec dotnet run -c Release --no-build --project tests/Flotilla.Cluster.Tests -- \
+    -class Flotilla.Cluster.Tests.FullMemoryTests -showliveoutput -parallelMode none

@@ -16,4 +16,5 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 [ -n "${NO_BUILD:-}" ] || dotnet build -c Release -v q -nologo tests/Flotilla.Cluster.Tests
 export FLOTILLA_SOAK=1 FLOTILLA_UPGRADE_FROM=${1:-55de3327}
-exec dotnet run -c Release --no-build --project tests/Flotilla.Cluster.Tests -- -class Flotilla.Cluster.Tests.UpgradeTests -showliveoutput -parallelMode none
+exec dotnet run -c Release --no-build --project tests/Flotilla.Cluster.Tests -- \
+    -class Flotilla.Cluster.Tests.UpgradeTests -showliveoutput -parallelMode none

@@ -5,8 +5,11 @@ using Flotilla.Cli;
 using Flotilla.Cli.Flags;
 using Flotilla.Cli.Output;
 using Flotilla.Machines.Disk;
+using Flotilla.Machines.Linux;
 using Flotilla.Server;
 using Microsoft.Win32.SafeHandles;
+
+Malloc.LimitArenas();
 
 // From here on, only the owner can access the files that this process creates.
 PrivateFiles.Begin();

@@ -108,11 +108,11 @@ use_securely() {
 # The shop's one command, the requests of its README, and its tests.
 use_shop() {
     local shop=$root/examples/shop
-    start shop.log "env SHOP_DATA=$PWD/shop-data $shop/run.sh"
+    start shop.log "env SHOP_DATA='$PWD/shop-data' '$shop/run.sh'"
     until_true "the shop is healthy" prints "curl -s http://127.0.0.1:5000/health" Healthy
     run_commands 7< <(grep '^curl ' "$shop/README.md")
     stop TERM
-    step "dotnet $shop/Shop.Tests/bin/Debug/net11.0/Shop.Tests.dll -noColor"
+    step "dotnet '$shop/Shop.Tests/bin/Debug/net11.0/Shop.Tests.dll' -noColor"
     [ "$code" -eq 0 ] && [[ $said =~ Total:\ [1-9] ]] || fail "the tests of the shop did not pass"
 }
 

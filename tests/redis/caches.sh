@@ -19,7 +19,9 @@ if [ -z "${IN_NAMESPACE:-}" ]; then
     cp tests/redis/cache/free-redis.cs "$copy"
     dotnet build "$copy/free-redis.cs" -o "$PWD/artifacts/free-redis" -v quiet -p:PublishAot=false --disable-build-servers >&2
     rm -r "$copy"
-    IN_NAMESPACE=1 exec unshare -rn "$PWD/tests/redis/caches.sh"
+    unshare=(unshare -n)
+    "${unshare[@]}" true 2> /dev/null || unshare+=(-r)
+    IN_NAMESPACE=1 exec "${unshare[@]}" "$PWD/tests/redis/caches.sh"
 fi
 
 ip link set lo up

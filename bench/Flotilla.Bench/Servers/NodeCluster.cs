@@ -146,10 +146,11 @@ internal sealed class NodeCluster(Workspace workspace, Build build, int nodes, N
             flags = [.. flags, "--certs", $"{_certificates.Folder}/{server.Name}"];
         }
 
-        // A variable and not a flag, since earlier releases refuse an unknown flag.
+        // A variable and not a flag, since earlier releases refuse an unknown flag. A node that joins refuses the variable too.
+        string[] bootstrap = flags.Contains("--join") ? [] : ["FLOTILLA_BOOTSTRAP_AFTER=0s"];
         server.Start(
         [
-            "FLOTILLA_BOOTSTRAP_AFTER=0s",
+            .. bootstrap,
             .. settings.Variables, build.Program, .. CommandOf(server).With(flags), "--resp", $"{server.Resp}", .. settings.Flags,
         ]);
     }

@@ -9,19 +9,21 @@ public sealed class MallocTests
     /// <summary>glibc reserves this much address space for an arena, at a multiple of the same size.</summary>
     private const long ArenaBytes = 64 << 20;
 
-    [Fact]
-    public async Task The_threads_of_a_node_on_two_cores_share_the_arenas_that_the_runtime_has_created()
+    [Theory]
+    [InlineData(2)]
+    [InlineData(16)]
+    public async Task The_threads_of_a_node_share_the_arenas_that_the_runtime_has_created(int cores)
     {
         await using var cluster = new TestCluster(1);
         var node = cluster.Nodes[0];
-        node.Under = ["env", "-u", "MALLOC_ARENA_MAX", "DOTNET_PROCESSOR_COUNT=2"];
+        node.Under = ["env", "-u", "MALLOC_ARENA_MAX", $"DOTNET_PROCESSOR_COUNT={cores}"];
         await cluster.StartAsync();
         await cluster.OpenAsync();
 
         var mappings = File.ReadLines($"/proc/{node.Process!.Id}/maps").Select(Mapping.Parse).ToList();
         Assert.SkipUnless(mappings.Exists(static one => one.Path.EndsWith("/libc.so.6", StringComparison.Ordinal)), "needs glibc");
 
-        // Without the limit, a node has 15 beside the main arena.
+        // Without the limit, a node on two cores has 15 beside the main arena.
         Assert.InRange(mappings.Zip(mappings.Skip(1)).Count(static pair => IsArena(pair.First, pair.Second)), 1, 7);
     }
 

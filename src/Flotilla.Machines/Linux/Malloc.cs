@@ -13,6 +13,9 @@ public static partial class Malloc
     private const int MmapThreshold = -3;
     private const int ArenaMax = -8;
 
+    /// <summary>Does not grow with the cores, because a node with little memory may run on a large host.</summary>
+    private const int MaxArenas = 4;
+
     /// <summary>The value with which glibc starts both thresholds. It raises them whenever a larger block is freed.</summary>
     private const int InitialThresholdBytes = 128 << 10;
 
@@ -20,15 +23,15 @@ public static partial class Malloc
         && NativeLibrary.TryGetExport(NativeLibrary.GetMainProgramHandle(), "gnu_get_libc_version", out _);
 
     /// <summary>
-    /// Allows one arena per core instead of eight. A freed block can only be reused by the threads of its arena, so with an arena for each
+    /// Makes new threads share the existing arenas. A freed block can only be reused by the threads of its arena, so with an arena for each
     /// reader, RocksDB's block cache spreads over more and more pages. Call this before starting any thread: glibc fixes its limit once it
-    /// has nine arenas, and the runtime's own threads already have six.
+    /// has nine arenas, and the runtime's own threads already have six, which stay in use.
     /// </summary>
     public static void LimitArenas()
     {
         if (IsGlibc)
         {
-            _ = SetOption(ArenaMax, Environment.ProcessorCount);
+            _ = SetOption(ArenaMax, MaxArenas);
         }
     }
 

@@ -43,6 +43,10 @@ public sealed partial class FlotillaClient
     public ValueTask<DocumentResult<ConfigDocument>> ConfigAsync(CancellationToken cancel = default) =>
         DocumentAsync("/config", DocumentsJson.Default.ConfigDocument, cancel);
 
+    /// <summary>Gets the time by which records expire (<c>GET /time</c>).</summary>
+    internal ValueTask<DocumentResult<TimeDocument>> TimeAsync(CancellationToken cancel) =>
+        DocumentAsync("/time", QueueDocumentsJson.Default.TimeDocument, cancel);
+
     /// <summary>Gets the replicas of the node that receives the request (<c>GET /raft/status</c>). To choose the node, use
     /// <c>RaftStatusOfAsync</c>.</summary>
     public ValueTask<DocumentResult<RaftStatusDocument>> RaftStatusAsync(CancellationToken cancel = default) =>

@@ -91,10 +91,11 @@ public static class FlotillaQueues
     }
 
     /// <summary>Gets the time of a queue's shard (<c>GET /queues/time</c>).</summary>
-    internal static ValueTask<DocumentResult<QueueTimeDocument>> QueueTimeAsync(this FlotillaClient client, QueueKeys queue)
+    internal static ValueTask<DocumentResult<TimeDocument>> QueueTimeAsync(
+        this FlotillaClient client, QueueKeys queue, CancellationToken cancel = default)
     {
         var request = RequestFor("GET", "/queues/time", queue.Prefix, queue.Name, fields: "");
-        return SendAsync(client, request, QueueDocumentsJson.Default.QueueTimeDocument, CancellationToken.None);
+        return SendAsync(client, request, QueueDocumentsJson.Default.TimeDocument, cancel);
     }
 
     private static string Field(string name, string? value) => value is null ? "" : $"&{name}={Uri.EscapeDataString(value)}";

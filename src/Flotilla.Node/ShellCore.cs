@@ -85,19 +85,19 @@ internal sealed class ShellCore
         var transport = network.Transport;
         var survey = SurveyOf(network, node);
         transport.IsForgotten = survey.IsForgotten;
+        Clock = node?.Replicas.Clock ?? new ClusterClock(cluster.Self, transport);
         Status = new ClusterStatusSource(cluster, transport, survey)
         {
             IsRouter = node is null,
             Placement = () => PlacementOutlook.Of(cluster, survey),
             Quotas = cluster.Quotas,
             AgeMs = () => HostsEveryShard() ? 0 : gossip.AgeMs,
-            LastBackup = () => AccessRules.Of(cluster.Access.State).LastBackup,
+            LastBackup = () => AccessRules.Of(cluster.Access.State).LastBackupAt(Clock.GetUtcNow()),
             Problems = () => problems.Collect(new(cluster.Self, IsRouter: node is null)),
             StalledBecause = () => node?.Replicas.StalledBecause,
             Memory = node is null ? null : () => node.Replicas.Memory.Status,
             BeganAlone = node?.State.Genesis.Members.Count == 1,
         };
-        Clock = node?.Replicas.Clock ?? new ClusterClock(cluster.Self, transport);
         var loops = node?.Replicas.Host.Loops.Count ?? 1; // A router's requests arrive on the thread pool.
         Gateway = new Gateway(cluster, transport, Status, options.RequestTimeout, loops, log) { Clock = Clock };
         InsightCalls = new InsightCalls(network.Calls, transport, log);

@@ -9,7 +9,10 @@ public enum Pauses
     /// <summary>The clock jumps to the end of the pause at once. For simulated nodes, which need no real time.</summary>
     Skipped,
 
-    /// <summary>The pause takes its real time, and then the clock jumps to its end. For real servers. The date is the real one.</summary>
+    /// <summary>
+    /// The pause takes its real time, and then the clock jumps to its end. For real servers. The date is the real one, and periodic timers
+    /// fire in real time.
+    /// </summary>
     Slept,
 }
 
@@ -84,6 +87,11 @@ public class ManualClock(Pauses pauses = Pauses.Held) : TimeProvider
 
     public override ITimer CreateTimer(TimerCallback callback, object? state, TimeSpan dueTime, TimeSpan period)
     {
+        if (pauses == Pauses.Slept && period > TimeSpan.Zero)
+        {
+            return base.CreateTimer(callback, state, dueTime, period);
+        }
+
         // Only its state tells the timer of Task.Delay from the others.
         var isPause = state?.GetType().Name.StartsWith("DelayPromise", StringComparison.Ordinal) == true;
         var end = (Elapsed + dueTime).Ticks;

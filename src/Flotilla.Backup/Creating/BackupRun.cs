@@ -104,7 +104,7 @@ internal sealed class BackupRun(IClusterTransport client, BackupSource cluster, 
         try
         {
             using var backup = await opening;
-            using var reader = new BackupReader(backup, default, _time);
+            using var reader = new BackupReader(backup, default);
             return new BackupCheck(await reader.CheckAsync(reporter, stop), Damage: null);
         }
         catch (Exception problem) when (BackupFolder.IsDamage(problem))

@@ -182,7 +182,7 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
 
         // The parser's callback can't await. So it collects the records of one frame, and the loop below writes them to the file.
         var records = new List<Change>();
-        var blocks = new ShardBlocks(options.TimeProvider, (key, value, version, expiresAtMs) =>
+        var blocks = new ShardBlocks((key, value, version, expiresAtMs) =>
         {
             records.Add(Change.Of(key, value, expiresAtMs));
             backup.ModeEpoch = Math.Max(backup.ModeEpoch, version.ModeEpoch);

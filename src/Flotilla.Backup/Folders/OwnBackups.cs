@@ -33,8 +33,7 @@ internal sealed class OwnBackups
 
     /// <param name="last">The cluster's record of its backups.</param>
     /// <param name="listed">The backups in the folder, the oldest first.</param>
-    /// <param name="nowMs">When the cluster answered, by the clock of this machine.</param>
-    public OwnBackups(LastBackupDocument last, IEnumerable<BackupName> listed, long nowMs)
+    public OwnBackups(LastBackupDocument last, IEnumerable<BackupName> listed)
     {
         Series = last.Series;
         _remembered = last.Begun?.Backups ?? [];
@@ -47,12 +46,7 @@ internal sealed class OwnBackups
             _forgottenUntilMs = BackupName.BegunMsOf(_remembered.First(backup => backup.Folder == folder).Id);
         }
 
-        // File names use this machine's clock, while the cluster's record uses a node's clock. The time of the last backup plus its age is
-        // the node's present time, which shows how far this machine's clock is ahead.
-        var nodeNowMs = last.AtMs + last.AgeMs;
-        var clockAheadMs = Math.Max(0, (nowMs - nodeNowMs) ?? 0);
-        var lastBackupWithoutIdMs = last.Begun?.SinceMs ?? last.AtMs ?? 0;
-        _withoutIdsUntilMs = lastBackupWithoutIdMs + clockAheadMs;
+        _withoutIdsUntilMs = last.Begun?.SinceMs ?? last.AtMs ?? 0;
     }
 
     /// <summary>The cluster's series; null before its first backup into a folder.</summary>

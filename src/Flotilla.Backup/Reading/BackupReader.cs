@@ -1,6 +1,4 @@
 using Flotilla.Backup.Format;
-using Flotilla.Backup.Restoring;
-using Flotilla.Contracts;
 using Flotilla.Data;
 using Flotilla.Machines;
 using Flotilla.Primitives;
@@ -24,11 +22,10 @@ namespace Flotilla.Backup.Reading;
 /// "Hidden" records are those that clients can't see, such as the pages of collections. From format 4 on, a file has a table of contents
 /// and compressed sections; older files are a plain sequence of frames.
 /// </summary>
-internal sealed class BackupReader(StoredBackup backup, Selection selection, TimeProvider time) : IDisposable
+internal sealed class BackupReader(StoredBackup backup, Selection selection) : IDisposable
 {
     private readonly ContentDigest _digest = new();
     private readonly HashSet<int> _shards = [];
-    private readonly long _nowMs = time.UtcMs();
     private long _records;
 
     /// <summary>The number of selected records that have been read so far. Thread-safe.</summary>
@@ -61,6 +58,9 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
 
     /// <summary>Receives the idempotency keys of each chosen image before its records. Not called in a partial restore.</summary>
     public Action<RestoredKey>? OnKey { get; init; }
+
+    /// <summary>Returns the cluster's time, from which the remaining lifetimes of the keys for <see cref="OnKey"/> count.</summary>
+    public Func<long> NowMs { get; init; } = static () => 0;
 
     /// <summary>Called after each block of records or idempotency keys, so that the receiver can send what it has collected.</summary>
     public Func<ValueTask> AfterBlock { get; init; } = static () => default;
@@ -218,7 +218,9 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
     {
         _shards.Add(shard);
         Cover.Begin();
-        return new ShardBlocks(time, OnFrameRecord, key =>
+        return new ShardBlocks(OnFrameRecord, DeliverKey, NowMs());
+
+        void DeliverKey(RestoredKey key)
         {
             // An idempotency key does not say which records its write changed. In a partial restore, it could confirm a write whose record
             // was left out.
@@ -226,7 +228,7 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
             {
                 OnKey?.Invoke(key);
             }
-        });
+        }
     }
 
     /// <summary>Handles a record of a file in formats 1 to 3: the second pass delivers it, and the first pass counts it.</summary>
@@ -246,8 +248,7 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
     private void Count(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs, UInt128 digest)
     {
         Extremes = Extremes.With(key, value, expiresAtMs);
-        var neededDiskBytes = RestoreCapacity.OutlastsRestore(expiresAtMs, _nowMs) ? value.Length : 0;
-        Cover.Add(Slot.Of(key), digest, neededDiskBytes);
+        Cover.Add(Slot.Of(key), digest, value.Length);
         Volatile.Write(ref _records, _records + 1);
     }
 

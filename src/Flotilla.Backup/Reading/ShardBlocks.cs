@@ -1,4 +1,3 @@
-using Flotilla.Contracts;
 using Flotilla.Primitives;
 using Flotilla.Raft.Membership;
 using Flotilla.Shards.Image;
@@ -14,12 +13,12 @@ namespace Flotilla.Backup.Reading;
 /// Validates and parses the blocks of one shard's image (its serialized state) in their order, as they arrive from a file or from a node.
 /// The first blocks, the "head", hold the shard's slots, users and idempotency keys. The records follow.
 /// </summary>
-/// <param name="time">The clock.</param>
 /// <param name="record">Receives each record of the image; may be null.</param>
 /// <param name="key">Receives each idempotency key of the image; may be null.</param>
-internal sealed class ShardBlocks(TimeProvider time, ImageRecordHandler? record, Action<RestoredKey>? key = null)
+/// <param name="nowMs">The time from which the remaining lifetimes of the idempotency keys count.</param>
+internal sealed class ShardBlocks(ImageRecordHandler? record, Action<RestoredKey>? key = null, long nowMs = 0)
 {
-    private readonly ImageReader _image = ImageReader.Passing(record, key, time.UtcMs());
+    private readonly ImageReader _image = ImageReader.Passing(record, key, nowMs);
 
     /// <summary>The number of blocks that have been read.</summary>
     public long Blocks { get; private set; }

@@ -37,7 +37,7 @@ internal sealed class SlotCover
     /// <summary>Whether a slot has any records in its chosen image.</summary>
     public bool HasRecords(Slot slot) => _chosen[slot.Value].Records > 0;
 
-    /// <summary>The minimum disk space that the values of a slot need, according to its chosen image.</summary>
+    /// <summary>The size of the values of a slot, whether they expire or not, according to its chosen image.</summary>
     public long BytesOf(Slot slot) => _chosen[slot.Value].Bytes;
 
     /// <summary>Begins the next image, and discards the records of an image that has not ended.</summary>

@@ -27,7 +27,7 @@ internal sealed class MovedJobs(RestorePlan plan, Selection selection, RetryBudg
     /// <summary>Deletes the moved jobs. Returns false if a request has failed for good; the budget then has the reason.</summary>
     public async Task<bool> TryDeleteAsync(CancellationToken stop)
     {
-        using var reader = new BackupReader(plan.Backup.File, selection, plan.Cluster.Options.TimeProvider)
+        using var reader = new BackupReader(plan.Backup.File, selection)
         {
             VerifiedCover = plan.Backup.Cover,
             OnRecord = (key, _, _, _) => RememberIfJob(key),

@@ -46,7 +46,7 @@ internal static class NewVersions
         }
 
         var folder = await BackupFolder.ListAsync(store, stop);
-        return new OwnBackups(last, folder.Names, client.Options.TimeProvider.UtcMs()).Has(name);
+        return new OwnBackups(last, folder.Names).Has(name);
     }
 
     /// <summary>

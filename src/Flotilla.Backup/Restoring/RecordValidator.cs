@@ -2,7 +2,6 @@ using Flotilla.Backup.Format;
 using Flotilla.Backup.Reading;
 using Flotilla.Backup.Rebuild;
 using Flotilla.Backup.Transport;
-using Flotilla.Contracts;
 using Flotilla.Primitives;
 using Flotilla.Redis;
 using Flotilla.Shards.Requests;
@@ -14,12 +13,10 @@ namespace Flotilla.Backup.Restoring;
 /// <summary>Finds each record of a backup that is malformed or that the cluster would refuse, without writing anything.</summary>
 /// <param name="target">The cluster.</param>
 /// <param name="selection">The records to restore, and their keys in the cluster.</param>
-/// <param name="time">The clock. Records that have expired are not restored, and so not refused.</param>
+/// <param name="nowMs">The cluster's time. Records that have expired are not restored, and so not refused.</param>
 /// <param name="refuse">Called with the key of each refused record, and the reason.</param>
-internal sealed class RecordValidator(RestoreTarget target, Selection selection, TimeProvider time, Action<byte[], string> refuse)
-    : IDisposable
+internal sealed class RecordValidator(RestoreTarget target, Selection selection, long nowMs, Action<byte[], string> refuse) : IDisposable
 {
-    private readonly long _nowMs = time.UtcMs();
     private RecordSpool? _spool;
 
     /// <summary>The number of refused records.</summary>
@@ -30,12 +27,13 @@ internal sealed class RecordValidator(RestoreTarget target, Selection selection,
 
     /// <summary>
     /// Tries to accept all records at once, from the largest sizes that the backup's verification has found. Returns false if some record
-    /// might be refused. The caller must then check each record with <see cref="ReaderOf"/>.
+    /// might be refused. The caller must then check each record with <see cref="ReaderOf"/>. This method does not know which records have
+    /// expired, so it counts space for all of them.
     /// </summary>
     public bool TryWithoutReading(RecordExtremes extremes, SlotCover cover)
     {
         var fitsLimits = extremes.KeyBytes <= target.MaxKeyBytes && extremes.ValueBytes <= target.MaxValueBytes;
-        var needsOnlyPuts = !extremes.HasRedisTypes && !BulkPuts.IsBeyondMaxTtl(extremes.ExpiresAtMs, _nowMs);
+        var needsOnlyPuts = !extremes.HasRedisTypes && !BulkPuts.IsBeyondMaxTtl(extremes.ExpiresAtMs, nowMs);
         var keepsKeys = selection.NewPrefix is null; // A new prefix changes the lengths and the slots of the keys.
         var mayWriteAllKeys = target.MayWrite(prefix: []);
         var acceptsAll = fitsLimits && needsOnlyPuts && keepsKeys && mayWriteAllKeys;
@@ -54,10 +52,11 @@ internal sealed class RecordValidator(RestoreTarget target, Selection selection,
 
     /// <summary>Creates a reader that validates each record. <paramref name="cover"/> comes from the verification of the backup.</summary>
     public BackupReader ReaderOf(StoredBackup backup, SlotCover cover, CancellationToken stop) =>
-        new(backup, selection, time)
+        new(backup, selection)
         {
             VerifiedCover = cover,
-            OnKey = key => HasIdempotencyKeys |= key.DueMs > _nowMs,
+            NowMs = () => nowMs,
+            OnKey = key => HasIdempotencyKeys |= key.DueMs > nowMs,
             OnRecord = CheckRecord,
             AfterImage = () => CheckCollectionsAsync(stop),
         };
@@ -65,7 +64,7 @@ internal sealed class RecordValidator(RestoreTarget target, Selection selection,
     /// <inheritdoc/>
     public void Dispose() => _spool?.Dispose();
 
-    private bool HasExpired(long expiresAtMs) => expiresAtMs > 0 && expiresAtMs <= _nowMs;
+    private bool HasExpired(long expiresAtMs) => expiresAtMs > 0 && expiresAtMs <= nowMs;
 
     private void CheckRecord(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
@@ -89,7 +88,7 @@ internal sealed class RecordValidator(RestoreTarget target, Selection selection,
 
     private void CountNeededSpace(ReadOnlySpan<byte> key, long bytes, long expiresAtMs)
     {
-        if (RestoreCapacity.OutlastsRestore(expiresAtMs, _nowMs))
+        if (RestoreCapacity.OutlastsRestore(expiresAtMs, nowMs))
         {
             target.Capacity.Add(Slot.Of(key), bytes);
         }
@@ -104,7 +103,7 @@ internal sealed class RecordValidator(RestoreTarget target, Selection selection,
             refusal ??= RecordTypes.RefusalOf(put.Value) ?? target.LevelRefusal("a hash", put.Level);
         }
 
-        if (BulkPuts.IsBeyondMaxTtl(expiresAtMs, _nowMs))
+        if (BulkPuts.IsBeyondMaxTtl(expiresAtMs, nowMs))
         {
             refusal ??= target.CommandRefusal("an expiry in over 100 years", key);
         }

@@ -30,6 +30,9 @@ internal sealed class RestoreCapacity(IReadOnlyList<ShardDocument> shards)
     /// <summary>Adds the size of values in a slot. Keys are not counted, because a node stores their common prefixes only once.</summary>
     public void Add(Slot slot, long bytes) => _bytesBySlot[slot.Value] += bytes;
 
+    /// <summary>Forgets all values that were added, so that they can be counted again.</summary>
+    public void Clear() => Array.Clear(_bytesBySlot);
+
     /// <summary>The size of all values that are restored.</summary>
     public long Bytes => _bytesBySlot.Sum();
 

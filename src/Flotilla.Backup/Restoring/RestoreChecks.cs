@@ -2,6 +2,7 @@ using Flotilla.Backup.Format;
 using Flotilla.Backup.Reading;
 using Flotilla.Backup.Transport;
 using Flotilla.Client;
+using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
 using Flotilla.Primitives;
 
@@ -23,7 +24,7 @@ internal abstract record CheckResult
 /// <item>The backup is complete and undamaged.</item>
 /// <item>If only a part of the backup is selected, that part has a record.</item>
 /// <item>The cluster has no records where the restore would write, unless the operator allows overwriting them.</item>
-/// <item>The cluster is available. It reports its limits, and the permissions of the user (<see cref="RestoreTarget"/>).</item>
+/// <item>The cluster is available. It reports its time, its limits, and the permissions of the user (<see cref="RestoreTarget"/>).</item>
 /// <item>If users are restored, the cluster can accept them, and the operator confirms them.</item>
 /// <item>The cluster would accept each record (<see cref="RecordValidator"/>), and its disks can hold them all
 /// (<see cref="RestoreCapacity"/>).</item>
@@ -33,7 +34,7 @@ internal abstract record CheckResult
 /// </summary>
 /// <param name="options">What to restore.</param>
 /// <param name="reporter">Receives the progress, the warnings, and each refused record.</param>
-/// <param name="time">The clock.</param>
+/// <param name="time">The clock, whose time of day is known only after <see cref="RestoreOptions.StartClock"/>.</param>
 /// <param name="stop">Cancels the checks.</param>
 internal sealed class RestoreChecks(RestoreOptions options, IReporter reporter, TimeProvider time, CancellationToken stop)
 {
@@ -60,10 +61,15 @@ internal sealed class RestoreChecks(RestoreOptions options, IReporter reporter, 
             return new CheckResult.Failed(destinationRefusal);
         }
 
-        var config = await WaitForClusterAsync(cluster);
+        var config = await WaitForClusterAsync(cluster.ConfigAsync);
         if (config.Document is null)
         {
             return new CheckResult.Failed(new RestoreRefusal.RequestFailed(config.Outcome, config.Error));
+        }
+
+        if (options.StartClock is { } startClock && await WaitForClusterAsync(startClock) is { Document: null } noTime)
+        {
+            return new CheckResult.Failed(new RestoreRefusal.RequestFailed(noTime.Outcome, noTime.Error));
         }
 
         var target = await RestoreTarget.QueryAsync(cluster, config.Document, reporter.Warn, stop);
@@ -74,12 +80,16 @@ internal sealed class RestoreChecks(RestoreOptions options, IReporter reporter, 
 
         if (RestoresRecords)
         {
-            if (await CheckRecordsAsync(target, backup) is { } recordsRefusal)
+            var quotas = (await cluster.QuotasAsync(stop)).Document?.Quotas ?? [];
+            if (await CheckRecordsAsync(target, backup, quotas) is { } recordsRefusal)
             {
                 return new CheckResult.Failed(recordsRefusal);
             }
 
-            await WarnOfSmallQuotasAsync(cluster, target.Capacity.Bytes);
+            foreach (var quota in SmallQuotas(quotas, target))
+            {
+                reporter.Report(new Notice.QuotaTooSmall(quota));
+            }
         }
 
         return new CheckResult.Passed(new RestorePlan(cluster, backup, target, users, _skippedKeys));
@@ -88,7 +98,7 @@ internal sealed class RestoreChecks(RestoreOptions options, IReporter reporter, 
     /// <summary>Reads the whole backup, and throws if it is damaged.</summary>
     private async Task<VerifiedBackup> VerifyBackupAsync(StoredBackup file)
     {
-        using var reader = new BackupReader(file, options.Selection, time);
+        using var reader = new BackupReader(file, options.Selection);
         var summary = await reader.CheckAsync(reporter, stop);
         summary.WarnOfTransactions(reporter.Warn);
         return new VerifiedBackup(file, summary, reader.Cover, reader.Extremes, reader.ModeEpoch, reader.Users);
@@ -119,16 +129,17 @@ internal sealed class RestoreChecks(RestoreOptions options, IReporter reporter, 
         return null;
     }
 
-    /// <summary>Requests the cluster's configuration. Retries while the cluster is unavailable, because it may still be starting.</summary>
-    private async Task<DocumentResult<ConfigDocument>> WaitForClusterAsync(IClusterTransport cluster)
+    /// <summary>Repeats a request while the cluster is unavailable, because the cluster may still be starting.</summary>
+    private async Task<DocumentResult<T>> WaitForClusterAsync<T>(Func<CancellationToken, ValueTask<DocumentResult<T>>> request)
+        where T : class
     {
         var started = time.GetTimestamp();
         while (true)
         {
-            var config = await cluster.ConfigAsync(stop);
-            if (config.Outcome != CallOutcome.Unavailable || time.GetElapsedTime(started) >= options.GiveUpAfter)
+            var result = await request(stop);
+            if (result.Outcome != CallOutcome.Unavailable || time.GetElapsedTime(started) >= options.GiveUpAfter)
             {
-                return config;
+                return result;
             }
         }
     }
@@ -159,11 +170,16 @@ internal sealed class RestoreChecks(RestoreOptions options, IReporter reporter, 
     /// <summary>
     /// Reports each record that the cluster would refuse, and each node whose disk is too small. Returns null if the restore may continue.
     /// </summary>
-    private async Task<RestoreRefusal?> CheckRecordsAsync(RestoreTarget target, VerifiedBackup backup)
+    private async Task<RestoreRefusal?> CheckRecordsAsync(RestoreTarget target, VerifiedBackup backup, IReadOnlyList<QuotaDocument> quotas)
     {
-        using var validator = new RecordValidator(target, options.Selection, time, OnRecordRefused);
-        if (!validator.TryWithoutReading(backup.Extremes, backup.Cover))
+        using var validator = new RecordValidator(target, options.Selection, time.UtcMs(), OnRecordRefused);
+        var acceptsAll = validator.TryWithoutReading(backup.Extremes, backup.Cover);
+
+        // The records may fit after all if some have expired, which only reading them shows.
+        var lacksSpace = target.Capacity.Shortages.Any() || SmallQuotas(quotas, target).Any();
+        if (!acceptsAll || (lacksSpace && backup.Extremes.ExpiresAtMs > 0))
         {
+            target.Capacity.Clear();
             using var reader = validator.ReaderOf(backup.File, backup.Cover, stop);
             await reader.CheckAsync(reporter, stop);
         }
@@ -206,16 +222,7 @@ internal sealed class RestoreChecks(RestoreOptions options, IReporter reporter, 
         }
     }
 
-    /// <summary>Reports each quota that covers some of the restored keys, and has less free space than all restored values need.</summary>
-    private async Task WarnOfSmallQuotasAsync(IClusterTransport cluster, long restoredBytes)
-    {
-        var quotas = (await cluster.QuotasAsync(stop)).Document?.Quotas ?? [];
-        foreach (var quota in quotas)
-        {
-            if (quota.Bytes + restoredBytes > quota.MaxBytes && options.Selection.Destination.Overlaps(quota.Prefix))
-            {
-                reporter.Report(new Notice.QuotaTooSmall(quota));
-            }
-        }
-    }
+    /// <summary>The quotas that cover some of the restored keys, and have less free space than all restored values need.</summary>
+    private IEnumerable<QuotaDocument> SmallQuotas(IReadOnlyList<QuotaDocument> quotas, RestoreTarget target) =>
+        quotas.Where(quota => quota.Bytes + target.Capacity.Bytes > quota.MaxBytes && options.Selection.Destination.Overlaps(quota.Prefix));
 }

@@ -1,4 +1,6 @@
 using Flotilla.Backup.Reading;
+using Flotilla.Client;
+using Flotilla.Contracts.Http;
 
 namespace Flotilla.Backup.Restoring;
 
@@ -22,6 +24,12 @@ internal sealed record RestoreOptions
 
     /// <summary>How long the cluster may be unavailable before the restore stops.</summary>
     public required TimeSpan GiveUpAfter { get; init; }
+
+    /// <summary>
+    /// Makes the restore's clock follow the cluster's time. The restore calls it once the backup has passed its checks, which need no
+    /// cluster, and reads no time of day before. Null if the clock is known to be right, as in the simulator.
+    /// </summary>
+    public Func<CancellationToken, ValueTask<DocumentResult<TimeDocument>>>? StartClock { get; init; }
 
     /// <summary>Asks the operator whether the backup's users and quotas should be restored. The default declines.</summary>
     public Func<BackedUpUsers, BackupSummary, Task<bool>> ConfirmUsers { get; init; } = static (_, _) => Task.FromResult(false);

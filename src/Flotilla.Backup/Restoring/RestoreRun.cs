@@ -16,7 +16,7 @@ namespace Flotilla.Backup.Restoring;
 /// </summary>
 /// <param name="options">What to restore.</param>
 /// <param name="reporter">Receives the progress and the messages.</param>
-/// <param name="time">The clock.</param>
+/// <param name="time">The clock, whose time of day must be that of the cluster (<see cref="RestoreOptions.StartClock"/>).</param>
 /// <param name="stop">Cancels the restore.</param>
 internal sealed class RestoreRun(RestoreOptions options, IReporter reporter, TimeProvider time, CancellationToken stop)
 {

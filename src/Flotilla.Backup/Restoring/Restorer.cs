@@ -64,9 +64,10 @@ internal sealed class Restorer(RestorePlan plan, RestoreOptions options, Action<
         // An idempotency key must not confirm a write whose record is left out. Restoring idempotency keys also needs the permission to
         // write all keys, that is, the empty prefix.
         var restoresIdempotencyKeys = plan.SkippedKeys.Count == 0 && plan.Target.MayWrite([]);
-        using var reader = new BackupReader(plan.Backup.File, options.Selection, _time)
+        using var reader = new BackupReader(plan.Backup.File, options.Selection)
         {
             VerifiedCover = plan.Backup.Cover,
+            NowMs = _time.UtcMs,
             MergesImages = HasOnlyStrings,
             OnKey = restoresIdempotencyKeys ? _idempotencyKeys.Add : SkipIdempotencyKey,
             OnRecord = (key, value, _, expiresAtMs) => AddRecord(key, value, expiresAtMs, collections),

@@ -11,7 +11,6 @@ using Flotilla.Cli.Flags;
 using Flotilla.Cli.Output;
 using Flotilla.Cli.Status;
 using Flotilla.Client;
-using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
 using Flotilla.Server;
 
@@ -151,14 +150,15 @@ internal sealed class BackupCommand : CliCommand
         var shell = invocation.Shell;
         var output = new BackupOutput(invocation);
         using var backup = await place.OpenAsync(shell);
-        using var reader = new BackupReader(backup, default, shell.Time);
+        using var reader = new BackupReader(backup, default);
         var summary = await reader.CheckAsync(output, shell.Stop);
 
         // Checksums can't show whether a Redis hash or collection is well-formed, so read such a backup again and decode them.
+        // Without a cluster the time is not known, so no record counts as expired.
         if (reader.Extremes.HasRedisTypes)
         {
             using var validator = new RecordValidator(
-                new RestoreTarget(), selection: default, shell.Time,
+                new RestoreTarget(), selection: default, nowMs: 0,
                 (key, reason) => shell.Err.WriteLine($"flotilla: {Printable.Field(key)}: {reason}"));
             using var decodingReader = validator.ReaderOf(backup, reader.Cover, shell.Stop);
             await decodingReader.CheckAsync(output, shell.Stop);
@@ -173,7 +173,7 @@ internal sealed class BackupCommand : CliCommand
         if (new BackedUpUsers(reader.Users) is { Count: > 0 } users)
         {
             await shell.Err.WriteLineAsync($"{users.Count} users, which restore --users can restore:");
-            foreach (var line in users.Lines(shell.Time.GetUtcNow()))
+            foreach (var line in users.Lines(DateTimeOffset.FromUnixTimeMilliseconds(backup.Head.BegunAtMs)))
             {
                 await shell.Err.WriteLineAsync(line);
             }
@@ -190,7 +190,9 @@ internal sealed class BackupCommand : CliCommand
             invocation.WarnOfUnused([Incremental, FullEvery, Keep], "a folder of backups, whose name ends with /");
         }
 
-        using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
+        var options = CommonFlags.ClientOptions(invocation);
+        await using var time = new ClusterTime(options, invocation.Warn);
+        using var client = new FlotillaClient(options with { TimeProvider = time });
         var overview = await ClusterOverview.CollectAsync(client, shell.Stop);
         if (overview.Document is not { } cluster)
         {
@@ -202,6 +204,12 @@ internal sealed class BackupCommand : CliCommand
             return CommonFlags.Explain(
                 invocation, CallOutcome.Unavailable,
                 new CallError("no_quorum", $"{cluster.Asked} has not learned yet which shards there are", 0));
+        }
+
+        // The time in a backup's name helps to decide which backups --keep may delete.
+        if (await time.StartAsync(shell.Stop) is { Document: null } noTime)
+        {
+            return CommonFlags.Explain(invocation, noTime.Outcome, noTime.Error);
         }
 
         var run = new BackupRun(new ClientTransport(client), SourceOf(cluster), new BackupOutput(invocation), shell.Stop)
@@ -249,7 +257,7 @@ internal sealed class BackupCommand : CliCommand
     {
         var shell = invocation.Shell;
         var started = shell.Time.GetTimestamp();
-        var id = BackupName.NewId(shell.Time.GetUtcNow());
+        var id = BackupName.NewId(client.Options.TimeProvider.GetUtcNow());
         var folder = await BackupFolder.ListAsync(store, shell.Stop);
 
         // Register the backup's ID, so that the cluster later recognizes the file as its own. The result is ignored, so that a cluster that
@@ -262,7 +270,7 @@ internal sealed class BackupCommand : CliCommand
         }
 
         // Several clusters may share a folder. A "series" is the ID in the file names that marks the backups of one cluster.
-        var ownBackups = new OwnBackups(status.Document.LastBackup ?? LastBackupDocument.None, folder.Names, shell.Time.UtcMs());
+        var ownBackups = new OwnBackups(status.Document.LastBackup ?? LastBackupDocument.None, folder.Names);
         var backup = new FolderBackup(store, ownBackups, id, new BackupOutput(invocation), shell.Stop);
 
         // A chain is a full backup with the incremental ones that build on it. A length of 1 makes every backup a full one.

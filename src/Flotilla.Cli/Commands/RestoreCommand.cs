@@ -70,7 +70,9 @@ internal sealed class RestoreCommand : CliCommand
     {
         var shell = invocation.Shell;
         using var place = BackupPlace.Of(invocation, invocation.Argument(_place)!);
-        var options = OptionsOf(invocation);
+        var clientOptions = CommonFlags.ClientOptions(invocation);
+        await using var time = new ClusterTime(clientOptions, invocation.Warn);
+        var options = OptionsOf(invocation, time);
         var restoresUsers = options.Scope != RestoreScope.Records;
         var readsFromPipe = place.Store is null;
         if (restoresUsers && readsFromPipe && !invocation.Get(Yes))
@@ -79,8 +81,9 @@ internal sealed class RestoreCommand : CliCommand
         }
 
         using var backup = await place.OpenAsync(shell);
-        var restore = new RestoreRun(options, new BackupOutput(invocation), shell.Time, shell.Stop);
-        var outcome = await restore.RunAsync(backup, place.Store, () => Connect(invocation, options.Workers));
+        var restore = new RestoreRun(options, new BackupOutput(invocation), time, shell.Stop);
+        var outcome = await restore.RunAsync(
+            backup, place.Store, () => Connect(clientOptions with { TimeProvider = time }, options.Workers));
         var exit = Explain(invocation, outcome);
         var hasRestoredAllRecords = (exit is ExitCode.Done or ExitCode.NotAllCopied) && options.Selection.IsAll;
 
@@ -93,7 +96,7 @@ internal sealed class RestoreCommand : CliCommand
         return exit;
     }
 
-    private static RestoreOptions OptionsOf(Invocation invocation)
+    private static RestoreOptions OptionsOf(Invocation invocation, ClusterTime time)
     {
         var selection = SelectionFlags.Read(invocation);
         if (invocation.Get(OnlyUsers) && (!selection.IsAll || invocation.IsTyped(SkipRefused)))
@@ -109,7 +112,8 @@ internal sealed class RestoreCommand : CliCommand
             SkipsRefused = invocation.Get(SkipRefused),
             Workers = invocation.Get(Clients),
             GiveUpAfter = invocation.Get(GiveUpAfter),
-            ConfirmUsers = (users, backup) => ConfirmUsersAsync(invocation, users, backup),
+            StartClock = time.StartAsync,
+            ConfirmUsers = (users, backup) => ConfirmUsersAsync(invocation, users, backup, time.GetUtcNow()),
         };
     }
 
@@ -123,21 +127,20 @@ internal sealed class RestoreCommand : CliCommand
         return invocation.Get(Users) ? RestoreScope.RecordsAndUsers : RestoreScope.Records;
     }
 
-    private static ClientTransport Connect(Invocation invocation, int workers)
+    private static ClientTransport Connect(FlotillaClientOptions options, int workers)
     {
         // No idempotency keys: no other client writes these records, so a repeated put does no harm. The time to live is also
         // computed again for each attempt. Idempotency keys for millions of records would only cost the cluster memory.
-        var options = BulkPuts.Options(CommonFlags.ClientOptions(invocation), workers) with { ExactlyOnce = false };
-        return new ClientTransport(new FlotillaClient(options));
+        return new ClientTransport(new FlotillaClient(BulkPuts.Options(options, workers) with { ExactlyOnce = false }));
     }
 
     /// <summary>Lists the users and quotas that would be restored, and asks for confirmation unless <c>--yes</c> is given.</summary>
-    private static async Task<bool> ConfirmUsersAsync(Invocation invocation, BackedUpUsers users, BackupSummary backup)
+    private static async Task<bool> ConfirmUsersAsync(Invocation invocation, BackedUpUsers users, BackupSummary backup, DateTimeOffset now)
     {
         var shell = invocation.Shell;
         await shell.Err.WriteLineAsync(
             $"{users.Count} users will be restored as they were at {backup.BegunAt}, including anything revoked since:");
-        foreach (var line in users.Lines(shell.Time.GetUtcNow()))
+        foreach (var line in users.Lines(now))
         {
             await shell.Err.WriteLineAsync(line);
         }

@@ -47,13 +47,21 @@ internal sealed class StatusCommand : CliCommand
             return ExitCode.Done;
         }
 
-        WriteTables(shell, overview);
+        var hasMoves = overview.Shards.Any(static shard => shard.Moves.Count > 0);
+        WriteTables(shell, overview, hasMoves ? await TryReadTimeAsync(client.Options, shell.Stop) : null);
         WriteProblems(invocation, overview.Problems);
         return ExitCode.Done;
     }
 
+    /// <summary>The cluster's time, from which the durations of slot moves count; null if the cluster does not tell it promptly.</summary>
+    private static async Task<long?> TryReadTimeAsync(FlotillaClientOptions options, CancellationToken stop)
+    {
+        await using var time = new ClusterTime(options with { Timeout = TimeSpan.FromSeconds(1) }, warn: static _ => { });
+        return (await time.StartAsync(stop)).Document?.TimeMs;
+    }
+
     /// <summary>Writes the tables of nodes and shards, and each other table that has something to show.</summary>
-    private static void WriteTables(Shell shell, ClusterOverview overview)
+    private static void WriteTables(Shell shell, ClusterOverview overview, long? nowMs)
     {
         Nodes(overview).Write(shell);
         shell.Out.WriteLine();
@@ -85,7 +93,7 @@ internal sealed class StatusCommand : CliCommand
         if (overview.Shards.Any(static s => s.Moves.Count > 0))
         {
             shell.Out.WriteLine();
-            Moves(overview, shell.Time.GetUtcNow()).Write(shell);
+            Moves(overview, nowMs).Write(shell);
         }
 
         if (overview.Shards.Any(static s => s.Transfers is not null))
@@ -194,7 +202,7 @@ internal sealed class StatusCommand : CliCommand
     /// <summary>
     /// The moves of slots as rows. Each move appears once, as its source reports it, or as its target does if the source says nothing.
     /// </summary>
-    internal static Grid Moves(ClusterOverview overview, DateTimeOffset now)
+    internal static Grid Moves(ClusterOverview overview, long? nowMs)
     {
         var grid = new Grid("slot moves", "from", "to", "stage", "slots", "records", "sent", "for");
         var reports = overview.Shards.SelectMany(static shard => shard.Moves.Select(move => WithSourceAndTarget(shard.Id, move))).ToList();
@@ -206,7 +214,7 @@ internal sealed class StatusCommand : CliCommand
                 Text(from), Text(to), move.Stage, Text(move.Slots),
                 move.RecordsTotal is { } all ? $"{Text(move.Records)} of ~{Text(all)}" : Text(move.Records),
                 move.Bytes is { } bytes ? Size(bytes) : "-",
-                Age(move.BeganMs, now));
+                Age(nowMs - move.BeganMs));
         }
 
         return grid;
@@ -285,10 +293,8 @@ internal sealed class StatusCommand : CliCommand
     private static bool IsOutgoing(MoveDocument move) => string.Equals(move.Direction, "out", StringComparison.Ordinal);
 
     // Clocks of machines differ, so the age may come out negative.
-    private static string Age(long? beganMs, DateTimeOffset now) =>
-        beganMs is { } began
-            ? string.Create(CultureInfo.InvariantCulture, $"{Math.Max(0, now.ToUnixTimeMilliseconds() - began) / 1000.0:0.0}s")
-            : "-";
+    private static string Age(long? ageMs) =>
+        ageMs is { } ms ? string.Create(CultureInfo.InvariantCulture, $"{Math.Max(0, ms) / 1000.0:0.0}s") : "-";
 
     /// <summary>
     /// Formats a number of keys. <c>~</c> marks an approximate number: in the modes quorum and async, recent writes are stored apart from

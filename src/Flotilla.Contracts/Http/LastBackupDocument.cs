@@ -1,8 +1,8 @@
 namespace Flotilla.Contracts.Http;
 
 /// <summary>The last complete backup of a cluster. The times and the size are null if no backup has been recorded.</summary>
-/// <param name="AtMs">The time at which the backup was recorded, by a node's clock, in milliseconds since the Unix epoch.</param>
-/// <param name="AgeMs">The age of the backup in milliseconds, by the clock of the responding process.</param>
+/// <param name="AtMs">The time at which the backup was recorded, by the nodes' clocks, in milliseconds since the Unix epoch.</param>
+/// <param name="AgeMs">The age of the backup in milliseconds, by the time that most nodes agree on.</param>
 /// <param name="Bytes">The size of the backup in bytes.</param>
 public sealed record LastBackupDocument(long? AtMs, long? AgeMs, long? Bytes)
 {

@@ -67,8 +67,8 @@ public sealed record JobChangeDocument(int Jobs, string? Cursor);
 /// <summary>The response to <c>GET /queues/prefixes</c>: key prefixes of applications that have queues.</summary>
 public sealed record QueuePrefixesDocument(IReadOnlyList<string> Prefixes);
 
-/// <summary>The response to <c>GET /queues/time</c>: the time of the queue's shard, in Unix milliseconds.</summary>
-internal sealed record QueueTimeDocument(long TimeMs);
+/// <summary>The response to <c>GET /queues/time</c> and <c>GET /time</c>: the time of a shard, in Unix milliseconds.</summary>
+internal sealed record TimeDocument(long TimeMs);
 
 /// <summary>The source-generated JSON context for the documents of job queues.</summary>
 [JsonSourceGenerationOptions(
@@ -78,5 +78,5 @@ internal sealed record QueueTimeDocument(long TimeMs);
 [JsonSerializable(typeof(JobsDocument))]
 [JsonSerializable(typeof(JobChangeDocument))]
 [JsonSerializable(typeof(QueuePrefixesDocument))]
-[JsonSerializable(typeof(QueueTimeDocument))]
+[JsonSerializable(typeof(TimeDocument))]
 internal sealed partial class QueueDocumentsJson : JsonSerializerContext;

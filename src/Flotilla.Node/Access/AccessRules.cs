@@ -45,18 +45,6 @@ internal sealed class AccessRules
     public IEnumerable<AccessUser> Users =>
         _pages.SelectMany(static page => page.Users.Values).OrderBy(static user => user.Name, StringComparer.Ordinal);
 
-    /// <summary>The last backup, with its present age; null while this process does not know the document.</summary>
-    public LastBackupDocument? LastBackup
-    {
-        get
-        {
-            var page = _pages[0].Document;
-            var last = page.LastBackup;
-            var ageMs = Machine.Current.GetUtcNow().ToUnixTimeMilliseconds() - last?.AtMs;
-            return State.IsKnown ? new(last?.AtMs, ageMs, last?.Bytes) { Series = last?.Series, Begun = page.BegunBackups() } : null;
-        }
-    }
-
     /// <summary>An operator has paused healing and balancing.</summary>
     public bool IsPlacementPaused => _pages[0].Document.PlacementPaused == true;
 
@@ -82,6 +70,15 @@ internal sealed class AccessRules
 
     /// <summary>A page; empty if it does not exist.</summary>
     public UserPage this[int number] => _pages[number];
+
+    /// <summary>The last backup, with its age at the given time; null while this process does not know the document.</summary>
+    public LastBackupDocument? LastBackupAt(DateTimeOffset now)
+    {
+        var page = _pages[0].Document;
+        var last = page.LastBackup;
+        var ageMs = now.ToUnixTimeMilliseconds() - last?.AtMs;
+        return State.IsKnown ? new(last?.AtMs, ageMs, last?.Bytes) { Series = last?.Series, Begun = page.BegunBackups() } : null;
+    }
 
     /// <summary>A user, or null.</summary>
     public AccessUser? Find(string name) =>

@@ -52,6 +52,7 @@ internal static class Routes
         new(RoutePaths.Config, Read, User, static s => new StatusRoutes(s).Config),
         new(RoutePaths.RaftStatus, Read, User, static s => new StatusRoutes(s).Replicas),
         new("/raft/ok-to-stop", Get, User, static s => new OkToStopRoute(s.Gateway, s.Options.Credentials).Answer),
+        new("/time", Get, User, static s => new TimeRoute(s).Answer),
         new("/quotas", Get, User, static s => new InsightRoutes(s.Served, s.Options).ListQuotas),
         new("/traffic", Get, Records, static s => new InsightRoutes(s.Served, s.Options).ShowTraffic),
         new("/sizes", Get, Records, static s => new InsightRoutes(s.Served, s.Options).ShowSizes),

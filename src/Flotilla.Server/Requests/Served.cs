@@ -54,6 +54,9 @@ public sealed class Served(
     /// <summary>Watches that check no permissions, for the server's own use; null until the node belongs to a cluster.</summary>
     internal IWatches? WatchesOfAllKeys { get; } = cluster?.Watches;
 
+    /// <summary>Reads the time of the shards, which needs no permission.</summary>
+    internal ShardTimeReader ShardTime { get; } = new(gateway);
+
     /// <summary>The slow log, and the sample of requests.</summary>
     internal Traffic Traffic { get; } = new();
 }

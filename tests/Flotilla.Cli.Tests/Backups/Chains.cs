@@ -249,9 +249,9 @@ public sealed class Chains : IAsyncLifetime
     public void Backups_of_which_a_cluster_has_no_ids_are_its_own_up_to_the_time_that_it_knows()
     {
         var released = new LastBackupDocument(100_000, 5000, 1) { Series = Series };
-        var clockIsAhead = new OwnBackups(released, [], nowMs: 165_000);
-        Assert.True(clockIsAhead.Has(At(160)));
-        Assert.False(clockIsAhead.Has(At(161)));
+        var own = new OwnBackups(released, []);
+        Assert.True(own.Has(At(100)));
+        Assert.False(own.Has(At(101)));
 
         static BackupName At(int second) => BackupName.Of(1, 0, BackupName.NewId(DateTimeOffset.FromUnixTimeSeconds(second)), Series);
     }

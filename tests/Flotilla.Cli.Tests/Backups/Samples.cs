@@ -104,11 +104,11 @@ internal static class Samples
         var records = new SortedDictionary<string, (string, long)>(StringComparer.Ordinal);
         var stop = TestContext.Current.CancellationToken;
         using var backup = await StoredBackup.OpenAsync("b", new LocalFile(stream), folder, stop);
-        using var check = new BackupReader(backup, default, TimeProvider.System);
+        using var check = new BackupReader(backup, default);
         var summary = await check.ReadAsync(stop);
         byte[] last = [];
         var merges = 0;
-        using var reader = new BackupReader(backup, default, TimeProvider.System)
+        using var reader = new BackupReader(backup, default)
         {
             VerifiedCover = check.Cover,
             MergesImages = true,

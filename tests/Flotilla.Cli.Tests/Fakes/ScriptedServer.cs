@@ -8,7 +8,7 @@ namespace Flotilla.Cli.Tests.Fakes;
 
 /// <summary>
 /// Describes a cluster with documents that the test has written: one of an earlier release, or one that stays in the middle of a change.
-/// Only requests for records reach the node behind it.
+/// Only requests for records and for the time reach the node behind it.
 /// </summary>
 internal sealed class ScriptedServer : NodeProxy
 {
@@ -45,10 +45,12 @@ internal sealed class ScriptedServer : NodeProxy
         return server;
     }
 
-    protected override bool IsProbe(Seen seen) => seen.Path == "/livez" || (seen.Path == "/status" && Status is null);
+    protected override bool IsProbe(Seen seen) => seen.Path is "/livez" or "/time" || (seen.Path == "/status" && Status is null);
 
     protected override Task<HttpAnswer> AnswerAsync(Seen seen) =>
-        seen.Key != "" || seen.Path is "/kv" or "/batch" or "/livez" ? base.AnswerAsync(seen) : Task.FromResult(Describe(seen));
+        seen.Key != "" || seen.Path is "/kv" or "/batch" or "/livez" or "/time"
+            ? base.AnswerAsync(seen)
+            : Task.FromResult(Describe(seen));
 
     private static string QueryOf(Seen seen) => seen.Target[seen.Path.Length..];
 

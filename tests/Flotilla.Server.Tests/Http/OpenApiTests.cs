@@ -15,7 +15,7 @@ public sealed class OpenApiTests
     [
         "/backup", "/watch", "/console/{part}", "/console/report", "/console/scale", "/users", "/users/{name}", "/users/{name}/token",
         "/raft/ok-to-stop", "/queues", "/queues/jobs", "/queues/retry", "/queues/purge", "/queues/time", "/queues/prefixes",
-        "/console/keys",
+        "/console/keys", "/time",
     ];
 
     private static readonly string[] Reads = ["/kv/{key}", "/kv", "/get", "/Get/{key}", "/elements"];

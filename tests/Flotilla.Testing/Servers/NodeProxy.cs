@@ -54,6 +54,9 @@ public class NodeProxy : IAsyncDisposable
     /// <summary>False hides <c>/batch</c>, as in a release that had no batches yet.</summary>
     public bool HasBatches { get; set; } = true;
 
+    /// <summary>False hides <c>/time</c>, as in release 1.10.0.</summary>
+    public bool HasTimeRoute { get; set; } = true;
+
     /// <summary>Called when a request begins to hang. The client waits for it then, so a test can move the client's clock.</summary>
     public Action Hanging { get; set; } = static () => { };
 
@@ -154,13 +157,14 @@ public class NodeProxy : IAsyncDisposable
     }
 
     /// <summary>Whether a request is hidden from <see cref="Script"/> and <see cref="Requests"/>.</summary>
-    protected virtual bool IsProbe(Seen seen) => seen.Path is "/livez" or "/status";
+    protected virtual bool IsProbe(Seen seen) => seen.Path is "/livez" or "/status" or "/time";
 
     /// <summary>The answer to a request that the script lets through.</summary>
     protected virtual Task<HttpAnswer> AnswerAsync(Seen seen) => seen.Path switch
     {
         "/livez" => Task.FromResult(new HttpAnswer(200, [])), // So a test that refuses all else starts no node.
         "/batch" when !HasBatches => Task.FromResult(HttpAnswer.UnknownRoute),
+        "/time" when !HasTimeRoute => Task.FromResult(HttpAnswer.UnknownRoute),
         _ => _cluster.RunAsync(nodes => _cluster.ExchangeAsync(nodes, _node, seen)),
     };
 

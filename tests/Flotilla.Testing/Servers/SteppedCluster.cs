@@ -172,13 +172,14 @@ public sealed class SteppedCluster : IAsyncDisposable
             options = options with { SpreadsLeaders = false };
             return change?.Invoke(options) ?? options;
         });
+        var firstOffset = cluster[0].Host.ClockOffset; // A test may set the clocks of the nodes later.
         foreach (var step in _steps.GetConsumingEnumerable())
         {
             var passed = Clock.Elapsed - followed;
             followed += passed;
 
             // A clock with the real date also moves by itself.
-            var behind = Clock.GetUtcNow() - (cluster.World.Began + cluster.World.Now + cluster[0].Host.ClockOffset);
+            var behind = Clock.GetUtcNow() - (cluster.World.Began + cluster.World.Now + firstOffset);
             await Claim.PassAsync(Math.Max(passed.TotalSeconds, behind.TotalSeconds));
             await step(cluster);
             await Claim.PassAsync(_hasWatches ? SecondsForEvents : 0);

@@ -25,11 +25,11 @@ internal sealed class QueueReader(IGateway gateway, RequestLimits limits)
     private readonly KeyCounts _counts = new(gateway);
 
     /// <summary>The time of the queue's shard.</summary>
-    public async Task<QueueTimeDocument> TimeAsync(QueueKeys queue, CallOptions call)
+    public async Task<TimeDocument> TimeAsync(QueueKeys queue, CallOptions call)
     {
         // Every page of a scan has the shard's time. This scan uses a prefix that no record has, so it never waits for a transaction.
         var emptyScan = new ScanRequest(From: default, Encoding.UTF8.GetBytes(queue.Folder + "clock"), Limit: 1, MaxBytes: 1);
-        return new QueueTimeDocument(TimeOf(await ScanAsync(emptyScan, call)));
+        return new TimeDocument(TimeOf(await ScanAsync(emptyScan, call)));
     }
 
     /// <summary>Describes one queue, or a page of all queues that have records.</summary>

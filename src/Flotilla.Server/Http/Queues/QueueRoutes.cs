@@ -68,7 +68,7 @@ internal sealed class QueueRoutes(RouteServices services, QueueOperation operati
         {
             await (operation switch
             {
-                QueueOperation.ReadTime => Reply(exchange, await _reader.TimeAsync(request.Queue!, request.Call), json.QueueTimeDocument),
+                QueueOperation.ReadTime => Reply(exchange, await _reader.TimeAsync(request.Queue!, request.Call), json.TimeDocument),
                 QueueOperation.ListQueues => Reply(exchange, await _reader.QueuesAsync(request), json.QueuesDocument),
                 QueueOperation.FindPrefixes =>
                     Reply(exchange, await new PrefixSearch(_reader, request.Prefix, request.Call).RunAsync(), json.QueuePrefixesDocument),

@@ -27,6 +27,10 @@ public sealed class RecordingTests
         ("merged-writes", FormatLevel.MergedWrites, RequestLogs.MergedWrites),
         ("evictions", FormatLevel.Quotas, StepLogs.Evictions),
         ("held-slots", FormatLevel.ScriptGuards, StepLogs.HeldSlots),
+        ("messages", FormatLevel.LoggedMessages, RequestLogs.Messages),
+        ("batch-flags", FormatLevel.BatchSeeds, RequestLogs.BatchFlags),
+        ("offsets", FormatLevel.AgreedTime, StepLogs.Offsets),
+        ("renewals", FormatLevel.AgreedTime, StepLogs.Renewals),
     ];
 
     [Fact(Explicit = true)]

@@ -1,4 +1,5 @@
 using Flotilla.Raft;
+using Flotilla.Redis;
 using Flotilla.Scripts;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.Requests.Batches;
@@ -119,6 +120,29 @@ internal static class RequestLogs
         log.Log(Merged(Decide(3, log.Multi("MSET a 9 b 10"))), log.Multi("GET b"));
 
         Command Merged(Command step) => (TransactionStep.Of(step) with { Overwritten = earlier }).ToCommand();
+    }
+
+    /// <summary>Transactions and scripts carry pub/sub messages, and the keyspace notifications of a RENAME between shards.</summary>
+    public static void Messages(Recorder log)
+    {
+        log.Head = log.Head with { Prefix = default };
+        const string Publish = $"{DataCommands.PublishName} channel message";
+        log.Log(log.Multi("INCR {t}n", Publish, "INCR {t}n"), log.Script("INCR {t}n", "PUBLISH channel message", "SPUBLISH {t} message"));
+        var prepared = log.Log(Prepare(1, log.Multi("SET a 1", $"{DataCommands.AnnounceName} rename_to a")))[0];
+        log.Log(Commit(1, prepared), log.Multi("GET a"));
+        var decide = TransactionStep.Of(Decide(2, log.Multi("DEL a", Publish))) with { PublishesAtAnchor = true };
+        log.Log(decide.ToCommand(), log.Multi("GET a"));
+    }
+
+    /// <summary>Batches of one entry pick independently at random, a script reports its keys, and a client has set NO-TOUCH.</summary>
+    public static void BatchFlags(Recorder log)
+    {
+        log.Each($"SADD s {string.Join(' ', Enumerable.Range(0, 100))}");
+        log.Log(log.Multi("SRANDMEMBER s 5"), log.Multi("SRANDMEMBER s 5"), log.Script("SPOP s"), log.Script("SPOP s"));
+        log.Head = log.Head with { IsNoTouch = true };
+        log.InEveryForm("SCARD s", "TOUCH s");
+        log.Head = log.Head with { ReportsKeys = true };
+        log.Log(log.Script("SCARD s", "SET other 1"));
     }
 
     public static void Scripts(Recorder log)

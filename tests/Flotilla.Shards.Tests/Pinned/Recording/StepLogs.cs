@@ -1,5 +1,7 @@
+using Flotilla.Raft;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.State;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.State.Quotas;
 using Flotilla.Shards.Tests.Redis;
 using Flotilla.Shards.Tests.Transactions;
@@ -46,5 +48,47 @@ internal static class StepLogs
             log.Step(new ShardLogEntry.Hold(slot, UntilMs: 0));
             log.Each("PTTL lock", "GET lock");
         }
+    }
+
+    /// <summary>A step of the clocks changes the wall time of expiries, and not how long records live.</summary>
+    public static void Offsets(Recorder log)
+    {
+        foreach (var offsetMs in new[] { 3_600_000, -3_600_000, 0 })
+        {
+            log.Each("SET relative 1 PX 100", $"SET absolute 1 PXAT {log.NowMs + 100}");
+            log.Step(new ShardLogEntry.SetOffset(offsetMs));
+            log.InEveryForm("PTTL relative", "PEXPIRETIME absolute", $"PEXPIREAT relative {log.NowMs + 50}", "XADD x * f v");
+            log.NowMs += 100;
+            log.Log(log.Multi("EXISTS relative absolute"));
+        }
+    }
+
+    /// <summary>Renewals, and a move of a slot away and back, decide the versions of later writes.</summary>
+    public static void Renewals(Recorder log)
+    {
+        var put = Command.Put(B("key"), B("1"));
+        foreach (var renew in new ShardLogEntry.Renew[] { new(0, 1), new(0, 1), new(2_000_000_000, 2) })
+        {
+            log.Log(put);
+            log.Step(renew);
+        }
+
+        log.Log(put);
+        var slots = log.Machine.Ownership.Slots.Only(SlotSet.Of([Slot.Of(put.Key.Span)]));
+        var there = StepWords.There;
+        log.Step(new ShardLogEntry.Begin(StepWords.Here.Group, there.Shard, there.Group, slots));
+        var move = log.Machine.LastApplied;
+        log.Step(new ShardLogEntry.Freeze(move));
+        log.Log(put);
+        log.Step(new ShardLogEntry.Cede(move));
+        log.Log(put);
+        log.Step(new ShardLogEntry.Purge(Walk: 1, From: default, To: default));
+
+        var back = new MoveId(there.Group, new LogIndex(5));
+        var attempt = new MoveAttempt(new Term(1), 1);
+        log.Step(new ShardLogEntry.Receive(back, attempt, there.Shard, slots.Next(), [slots.Slots]));
+        log.Step(new ShardLogEntry.Prepare(back, attempt));
+        log.Step(new ShardLogEntry.Accept(back, attempt, Chunks: 0, ItemDigest.OfMove(slots.Next(), [0], 0, log.NowMs), log.NowMs));
+        Assert.Equal(3U, log.Log(put)[0].Version.SlotEpoch);
     }
 }

@@ -24,7 +24,7 @@ spec:
           securityContext: {runAsNonRoot: true, runAsUser: 1654, runAsGroup: 1654, fsGroup: 1654, seccompProfile: {type: RuntimeDefault}}
           containers:
             - name: backup
-              image: registry.example.com/flotilla:1.10.0
+              image: registry.example.com/flotilla:1.11.0
               command: [flotilla, backup, "s3://backups/flotilla/", --incremental, --keep, "14"]
               env:
                 - {name: FLOTILLA_ENDPOINT, value: "flotilla:8001"}

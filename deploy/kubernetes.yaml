@@ -62,7 +62,7 @@ spec:
           labelSelector: {matchLabels: {app: flotilla}}
       initContainers:
         - name: zone # saves the pod's zone, so that the node can restart while the API server is down
-          image: &image registry.example.com/flotilla:1.10.0
+          image: &image registry.example.com/flotilla:1.11.0
           env:
             - {name: ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
             - {name: MACHINE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}

@@ -8,7 +8,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1 NameCommit=true
 
-released=55de3327
+released=56e217ec
 baseline='' builds=true
 for option; do
     case $option in

@@ -9,12 +9,12 @@
 # release replays the other's logs. These clients may get the errors of an outage; all their values are checked.
 # The nodes then also hold three times as much data as their caches, which each release reads back and overwrites in turn.
 #
-#   scripts/upgrade.sh [COMMIT]          (default: 55de3327, the last release; the first is 1b6bace)
+#   scripts/upgrade.sh [COMMIT]          (default: 56e217ec, the last release; the first is 1b6bace)
 #
 # NO_BUILD=1 uses the last build.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 [ -n "${NO_BUILD:-}" ] || dotnet build -c Release -v q -nologo tests/Flotilla.Cluster.Tests
-export FLOTILLA_SOAK=1 FLOTILLA_UPGRADE_FROM=${1:-55de3327}
+export FLOTILLA_SOAK=1 FLOTILLA_UPGRADE_FROM=${1:-56e217ec}
 exec dotnet run -c Release --no-build --project tests/Flotilla.Cluster.Tests -- \
     -class Flotilla.Cluster.Tests.UpgradeTests -showliveoutput -parallelMode none

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Prints the version of the packages, such as 1.10.0.1243. The last number counts the commits, so each commit is above its parents.
+# Prints the version of the packages, such as 1.11.0.1243. The last number counts the commits, so each commit is above its parents.
 #
 # With uncommitted changes, or without the history, each run gives a higher prerelease of the next number. NuGet and apt never look again
 # at a version that they have.

@@ -167,8 +167,11 @@ public static class FormatLevel
     /// <summary>From this level on, the files of the records are compressed, and a checkpoint may consist of several files.</summary>
     public const int CompressedRecords = 10;
 
+    /// <summary>From this level on, a recovery or a renewal of versions raises the epochs of the shard's slots to the time.</summary>
+    public const int RenewedSlots = 11;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
-    public const int Newest = 10;
+    public const int Newest = 11;
 
     /// <summary>The limit of the encoding.</summary>
     public const int Max = byte.MaxValue;

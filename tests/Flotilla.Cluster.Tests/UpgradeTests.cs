@@ -10,7 +10,7 @@ namespace Flotilla.Cluster.Tests;
 public sealed class UpgradeTests(ITestOutputHelper output)
 {
     /// <summary><c>tests/suites.tsv</c> names it too, so that it is built before the suites.</summary>
-    private const string LastRelease = "55de3327";
+    private const string LastRelease = "56e217ec";
 
     /// <summary>From this release on, the load has scripts, collections and transactions, and nodes are also killed.</summary>
     private const string FirstWithScripts = "97d4b0d4";

@@ -4,9 +4,9 @@
 #
 #   tests/release/debian.sh            both parts
 #   tests/release/debian.sh deploy     the page "Deploy": both ways to install, restarts, kills, the units' sandbox, backup and restore
-#   tests/release/debian.sh upgrade    the upgrade from 1.9.0 under load, and the purge
+#   tests/release/debian.sh upgrade    the upgrade from 1.10.0 under load, and the purge
 #
-# The first run builds the Debian system and the release 1.9.0, and keeps them in ~/.cache.
+# The first run builds the Debian system and the release 1.10.0, and keeps them in ~/.cache.
 set -euo pipefail
 
 timeout_s=120

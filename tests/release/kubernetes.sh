@@ -13,6 +13,9 @@ logs="control/api.log kubelet.log pods/*/*/*.log said"
 . "$root/tests/release/kubernetes/control-plane.sh"
 . "$root/tests/release/shared/earlier-release.sh"
 
+# The manual has special steps for the manifest of 1.9.0, so this check upgrades from that release.
+earlier_commit=55de3327
+
 install_programs() {
     local programs=${XDG_CACHE_HOME:-$HOME/.cache}/flotilla-kubernetes-$1 program
     [ "$(id -u)" -eq 0 ] || fail "this needs root"

@@ -1,4 +1,4 @@
-# The upgrade from release 1.9.0 as docs/operate/upgrade.md describes it, and the removal of the package.
+# The upgrade from release 1.10.0 as docs/operate/upgrade.md describes it, and the removal of the package.
 
 install_earlier_release() {
     local address program=earlier/flotilla/bin/flotilla
@@ -60,9 +60,6 @@ finish_upgrade() {
     await_healthy_cluster
     ./flotilla upgrade
 
-    # The last step in docs/operate/earlier-releases.md. On the third machine, install.sh has done it.
-    at 10.0.0.1 'echo FLOTILLA_BOOTSTRAP_AFTER=off >> /etc/flotilla.env'
-    at 10.0.0.2 'echo FLOTILLA_BOOTSTRAP_AFTER=off >> /etc/flotilla.env'
     at 10.0.0.3 'grep -x FLOTILLA_BOOTSTRAP_AFTER=off /etc/flotilla.env'
 }
 

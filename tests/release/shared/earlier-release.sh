@@ -1,5 +1,5 @@
-# The release from which the checks upgrade: 1.9.0.
-earlier_commit=55de3327
+# The release from which the checks upgrade: 1.10.0.
+earlier_commit=56e217ec
 
 # Copies the release, its unpacked archive and its deploy folder to the folder "earlier". Builds the release if the cache does not have it.
 prepare_earlier_release() {

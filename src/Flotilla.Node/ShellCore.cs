@@ -147,7 +147,8 @@ internal sealed class ShellCore
         return new FleetSurvey(cluster, network.Transport, ReplaceAfter, cluster.MaintenanceLeftOf)
         {
             Replicas = node is { Options.Single: null } ? node.State.Flags.Replicas : null,
-            FreeSpaceAt = other => node?.Replicas.Memory.FreeSpaceAt(other) ?? long.MaxValue,
+            FreeSpaceAt = other => node?.Replicas.Memory.SpaceForReplicaAt(other) ?? long.MaxValue,
+            RecordBytesIn = diskBytes => node?.Replicas.Memory.RecordBytesIn(diskBytes) ?? diskBytes,
             IsPaused = cluster.IsPlacementPaused,
             MayHoldReplicas = cluster.MayHoldReplicas,
         };

@@ -34,6 +34,9 @@ public interface IRecordDisk : IDiskView
     /// <summary>The size of the files divided by that of their keys and values, and at most 1. May read a part of each file.</summary>
     double MeasureCompression();
 
+    /// <summary>About how many bytes of the files belong to a key range, which excludes its end. Garbage counts too.</summary>
+    long MeasureRange(ReadOnlySpan<byte> from, ReadOnlySpan<byte> end);
+
     /// <summary>
     /// Makes some writes durable, all or none. The commit may be repeated after an error that <see cref="NoSpace"/> recognizes. After any
     /// other failure of the disk, later commits fail too, since a repeated sync may report success although data is lost.

@@ -64,6 +64,10 @@ internal static unsafe partial class Rocks
     [LibraryImport(Library, EntryPoint = "rocksdb_set_db_options", StringMarshalling = StringMarshalling.Utf8)]
     public static partial void SetDatabaseOptions(RocksHandle db, int count, string[] names, string[] values, ref nint error);
 
+    [LibraryImport(Library, EntryPoint = "rocksdb_approximate_sizes")]
+    public static partial void ApproximateSizes(
+        RocksHandle db, int ranges, byte** from, in nint fromBytes, byte** end, in nint endBytes, out long sizes, ref nint error);
+
     [LibraryImport(Library, EntryPoint = "rocksdb_compact_range")]
     public static partial void Compact(RocksHandle db, ReadOnlySpan<byte> from, nint fromBytes, ReadOnlySpan<byte> end, nint endBytes);
 

@@ -146,6 +146,21 @@ public sealed partial class RocksDisk : IRecordDisk
     }
 
     /// <inheritdoc/>
+    public unsafe long MeasureRange(ReadOnlySpan<byte> from, ReadOnlySpan<byte> end)
+    {
+        fixed (byte* fromKey = from, endKey = end)
+        {
+            nint error = 0;
+            nint fromBytes = from.Length;
+            nint endBytes = end.Length;
+            var bounds = stackalloc byte*[] { fromKey, endKey };
+            Rocks.ApproximateSizes(_db, ranges: 1, bounds, in fromBytes, bounds + 1, in endBytes, out var bytes, ref error);
+            RocksErrors.Check(error, _folder);
+            return bytes;
+        }
+    }
+
+    /// <inheritdoc/>
     public byte[]? Find(ReadOnlySpan<byte> key) => _currentView.Find(key);
 
     /// <inheritdoc/>

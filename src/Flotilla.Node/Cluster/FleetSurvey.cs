@@ -29,6 +29,9 @@ internal sealed class FleetSurvey(
     /// <summary>Returns the bytes of the largest replica that fits at a node. A router knows no limit.</summary>
     public Func<NodeId, long> FreeSpaceAt { get; init; } = static _ => long.MaxValue;
 
+    /// <summary>Returns how many bytes of records fit into some disk space. Only a node knows how well the records compress.</summary>
+    public Func<long, long> RecordBytesIn { get; init; } = static diskBytes => diskBytes;
+
     /// <summary>Whether an operator has paused healing and balancing.</summary>
     public required Func<bool> IsPaused { get; init; }
 
@@ -110,7 +113,7 @@ internal sealed class FleetSurvey(
             IsFull = traits.IsFull,
             IsCrowded = traits.IsCrowded,
             UsableSpace = FreeSpaceAt(node),
-            SpareBytes = traits.Zone is null ? long.MaxValue : traits.SpareBytes,
+            SpareBytes = traits.Zone is null ? long.MaxValue : RecordBytesIn(traits.SpareBytes),
         };
     }
 

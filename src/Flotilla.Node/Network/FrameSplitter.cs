@@ -38,6 +38,7 @@ internal sealed class FrameSplitter(ulong clusterId)
         _part.MemoryPercent = frame.MemoryPercent;
         _part.MemoryBudget = frame.MemoryBudget;
         _part.DiskSpace = frame.DiskSpace;
+        _part.ReplicaSpace = frame.ReplicaSpace;
         _part.LoopLagMs = frame.LoopLagMs;
         _part.ReportFrom = frame.ReportFrom;
         _part.Report = frame.Report;

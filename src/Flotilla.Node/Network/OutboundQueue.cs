@@ -164,11 +164,12 @@ internal sealed class OutboundQueue
     /// <summary>
     /// Sets the memory use, the memory budget and the disk space that this node reports to the peer. Only the newest values are sent.
     /// </summary>
-    public void SetSpace(int percent, long budget, long diskSpace)
+    public void SetSpace(int percent, long budget, long diskSpace, long replicaSpace)
     {
         _filling.MemoryPercent = (uint)percent;
         _filling.MemoryBudget = (ulong)budget;
         _filling.DiskSpace = (ulong)Math.Max(1, diskSpace); // On the wire, 0 means unknown.
+        _filling.ReplicaSpace = (ulong)Math.Max(1, replicaSpace);
     }
 
     /// <summary>Adds a ping with this number.</summary>

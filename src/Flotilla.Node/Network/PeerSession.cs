@@ -169,7 +169,7 @@ internal sealed partial class PeerSession : IPublicationStream
     public void SendHeartbeat(uint loop) => QueueAndFlush(loop, static (queue, loop) => queue.AddHeartbeat(loop));
 
     /// <summary>Tells the peer how full this node's memory and disk are. A change of the disk space by up to 1/32 is not sent.</summary>
-    public void ReportSpace(int percent, long budget, long diskSpace)
+    public void ReportSpace(int percent, long budget, long diskSpace, long replicaSpace)
     {
         lock (_gate)
         {
@@ -181,7 +181,7 @@ internal sealed partial class PeerSession : IPublicationStream
 
             _reportedPercent = percent;
             _reportedDiskSpace = diskSpace;
-            _queue.SetSpace(percent, budget, diskSpace);
+            _queue.SetSpace(percent, budget, diskSpace, replicaSpace);
         }
 
         _wakeSender.Set();

@@ -34,8 +34,9 @@ internal sealed class NodeOperations : IAsyncDisposable
         var access = core.Access;
 
         var client = new AdminClient(cluster, calls);
+        var grants = new CopyGrants(cluster, statusSource.Survey);
         Admin = new AdminServer(new AdminServices(
-            cluster, transport, gossip, replicas, statusSource.Survey, node.Adoption, new CopyGrants(cluster), options.Single?.Shard));
+            cluster, transport, gossip, replicas, statusSource.Survey, node.Adoption, grants, options.Single?.Shard));
         _rollback = new RollbackMonitor(options.NodeId, state.Rollback, replicas.Host, transport, cluster, core.Changes, gossip, log);
         var directorySize = new DirectorySize(state.UsedBytes);
         var meters = new NodeMeters(new MeterSources(

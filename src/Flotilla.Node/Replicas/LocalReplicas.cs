@@ -80,6 +80,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
             MeasureTotal = state.TotalBytes,
             MeasureUnwritten = () => Host!.Replicas.Sum(static hosted => hosted.Cache.UnwrittenBytes),
             MeasureRecords = () => state.Records.Disk.Bytes,
+            MeasureCopyShare = () => Records!.LargestShareAmong(Host!.Replicas),
             MeasureCompacting = state.Records.Disk.MeasureCompacting,
             Tell = isLow => cluster.SetAvoidsLeadership(AvoidanceReason.HasNoSpace, isLow),
         };
@@ -110,6 +111,8 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         Memory = new MemoryMonitor(options.NodeId, budget, () => Host.Replicas, network, log)
         {
             Disk = () => (_disk.RecordBytes, _disk.UsableSpace),
+            SpacePerByte = () => Records.SpacePerByte,
+            ReplicaSpace = () => _disk.ReplicaSpace,
             Members = _budgets,
         };
         _courier = new MoveCourier(cluster, network, Host.Of);

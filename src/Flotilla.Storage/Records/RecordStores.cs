@@ -98,6 +98,19 @@ public sealed class RecordStores
     public long LiveBytes =>
         _stores.Values.Sum(static store => store.HeadBytes + store.Sizes.Sum(static size => size.Bytes + (size.Count * BytesBesideKey)));
 
+    /// <summary>The size of the stored records as replicas count it: uncompressed, and with their overhead in memory.</summary>
+    public long RecordBytes => _stores.Values
+        .SelectMany(static store => store.Sizes)
+        .Where(static size => size.Space == KeySpace.Records)
+        .Sum(static size => RecordMemory.Of(size.Bytes, size.Count));
+
+    /// <summary>About how many bytes of the files belong to a store, including its garbage.</summary>
+    public long MeasureStore(uint store) => Disk.MeasureRange(RecordFormat.Key(store), RecordFormat.Key(store + 1));
+
+    /// <summary>About how many bytes of the files belong to the state of each group, including its garbage.</summary>
+    public Dictionary<GroupId, long> MeasureGroups() =>
+        _states.Values.ToDictionary(static state => state.Group, state => MeasureStore(state.Store));
+
     /// <summary>Drops the abandoned stores, and waits until their space is free. They stay if the disk is too full for that.</summary>
     public void Reclaim()
     {

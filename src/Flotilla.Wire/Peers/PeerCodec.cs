@@ -45,6 +45,7 @@ public static class PeerCodec
         proto.MemoryPercent = frame.MemoryPercent;
         proto.MemoryBudget = frame.MemoryBudget;
         proto.DiskSpace = frame.DiskSpace;
+        proto.ReplicaSpace = frame.ReplicaSpace;
         proto.LoopLagMs = frame.LoopLagMs;
         proto.Ping = frame.Ping;
         proto.Pong = frame.Pong;
@@ -135,6 +136,7 @@ public static class PeerCodec
         into.MemoryPercent = proto.MemoryPercent;
         into.MemoryBudget = proto.MemoryBudget;
         into.DiskSpace = proto.DiskSpace;
+        into.ReplicaSpace = proto.ReplicaSpace;
         into.LoopLagMs = proto.LoopLagMs;
         into.Ping = proto.Ping;
         into.Pong = proto.Pong;

@@ -85,6 +85,9 @@ public sealed class PeerFrame
     /// <summary>By how many bytes the records on the sender's disk may grow; 0 if the frame doesn't say.</summary>
     public ulong DiskSpace { get; set; }
 
+    /// <summary>The disk space of the largest new replica that the sender can take; 0 if the frame does not say.</summary>
+    public ulong ReplicaSpace { get; set; }
+
     /// <summary>The sender's event loop lag in milliseconds; 1 for no lag, and 0 if the frame doesn't say.</summary>
     public uint LoopLagMs { get; set; }
 
@@ -138,6 +141,7 @@ public sealed class PeerFrame
         MemoryPercent = 0;
         MemoryBudget = 0;
         DiskSpace = 0;
+        ReplicaSpace = 0;
         LoopLagMs = 0;
         ReportFrom = 0;
         Report = null;

@@ -119,6 +119,41 @@ public sealed class DiskMonitorTests
         await Claim.WithinAsync(0.11, () => monitor.IsLow, "the rest of the compaction's reserve is kept");
     }
 
+    [SimulatedTheory, Trait("Hazard", "16")]
+    [InlineData(0, 512)]
+    [InlineData(0.25, 512 + 2000)]
+    [InlineData(1, 8000)]
+    public async Task The_reserve_has_space_for_a_second_copy_of_the_largest_replica(double copyShare, long reservedMiB)
+    {
+        var free = (reservedMiB << 20) + 100;
+        await using var monitor = new DiskMonitor(new NodeId("n1"), () => free, reserve: 100, NullLogger.Instance)
+        {
+            MeasureRecords = static () => 8000L << 20,
+            MeasureCopyShare = () => copyShare,
+        };
+        Start(monitor);
+        Assert.False(monitor.IsLow);
+        free--;
+        await Claim.WithinAsync(0.11, () => monitor.IsLow, "new records are refused");
+    }
+
+    [SimulatedTheory, Trait("Hazard", "16")]
+    [InlineData(1, 100, 100)]
+    [InlineData(1, 8000, 8000)]
+    [InlineData(3, 100, 300)]
+    [InlineData(3, 8000, 8512)]
+    public async Task The_last_replica_of_a_disk_at_its_limit_just_fits_on_an_equal_disk(int replicas, long replicaMiB, long reservedMiB)
+    {
+        await using var monitor = new DiskMonitor(
+            new NodeId("n1"), () => ((replicaMiB + reservedMiB) << 20) + 100, reserve: 100, NullLogger.Instance)
+        {
+            MeasureRecords = () => (replicas - 1) * (replicaMiB << 20),
+            MeasureCopyShare = () => 1.0 / Math.Max(1, replicas - 1),
+        };
+        Start(monitor);
+        Assert.InRange(monitor.ReplicaSpace, replicaMiB << 20, (replicaMiB << 20) + 25);
+    }
+
     [SimulatedFact]
     public async Task Without_its_data_directory_a_node_takes_nothing_until_it_is_back()
     {

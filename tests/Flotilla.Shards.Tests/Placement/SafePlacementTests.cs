@@ -167,7 +167,7 @@ public sealed class SafePlacementTests
     public void The_forecast_counts_the_space_that_earlier_copies_take()
     {
         ShardMembership[] shards = [.. Enumerable.Range(1, 3).Select(static number => Shard(number, "a1 a2 a3") with { Bytes = 100 })];
-        var fleet = FleetOf(Nodes("a1 a2 a3 a4").With("a4", static node => node with { UsableSpace = 160 }), shards);
+        var fleet = FleetOf(Nodes("a1 a2 a3 a4").With("a4", static node => node with { UsableSpace = 260 }), shards);
         Assert.Equal([3, 3, 2], RemovalForecast.Of(new NodeId("a1"), shards, fleet).Select(static one => one.Copies));
     }
 }

@@ -40,6 +40,7 @@ public sealed class CompactionTests : IDisposable
             disk.Compact([], [], CancellationToken.None);
             Assert.InRange(disk.Bytes, 50_000, 120_000);
             Assert.Equal(disk.Bytes / 400_000.0, disk.MeasureCompression(), tolerance: 0.01);
+            Assert.InRange(disk.MeasureRange([1], [3]), disk.Bytes * 0.45, disk.Bytes * 0.55);
         }
 
         using var reopened = Open(compresses: true);

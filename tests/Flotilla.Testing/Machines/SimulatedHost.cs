@@ -23,6 +23,9 @@ public sealed class SimulatedHost
     /// <summary>The host's disk. Every directory that a process opens is the root of it.</summary>
     public SimulatedDisk Disk { get; set; } = NewDisk();
 
+    /// <inheritdoc cref="SimulatedRecordDisk.Shrinks"/>
+    public bool ShrinksRecords { get; set; }
+
     /// <summary>The records that a process has opened last.</summary>
     public SimulatedRecordDisk? Records { get; internal set; }
 

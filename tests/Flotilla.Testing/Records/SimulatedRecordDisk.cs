@@ -1,3 +1,4 @@
+using System.IO.Compression;
 using Flotilla.Data;
 using Flotilla.Machines.Disk;
 using Version = Flotilla.Data.Version;
@@ -11,12 +12,14 @@ namespace Flotilla.Testing.Records;
 public sealed class SimulatedRecordDisk : IRecordDisk
 {
     private const string Unfinished = "commit.part";
+    private const string CompressedSuffix = ".zip";
     private const int MaxFiles = 32;
 
     private readonly BTree _values = new();
     private readonly IDisk _disk;
     private readonly List<string> _files;
     private long _fileBytes;
+    private long _uncompressedBytes;
     private long _mergedBytes;
 
     /// <summary>Opens the values in a folder.</summary>
@@ -40,6 +43,9 @@ public sealed class SimulatedRecordDisk : IRecordDisk
 
     /// <summary>The factor by which <see cref="Bytes"/> pretends that the files have shrunk. They still take their full space.</summary>
     public double Compression { get; set; } = 1;
+
+    /// <summary>Whether <see cref="Compresses"/> really makes the files smaller. That costs time, so only some tests want it.</summary>
+    public bool Shrinks { get; init; }
 
     /// <inheritdoc/>
     public long Bytes => (long)(_fileBytes * Compression);
@@ -66,7 +72,19 @@ public sealed class SimulatedRecordDisk : IRecordDisk
     public long MeasureCompacting() => 0;
 
     /// <inheritdoc/>
-    public double MeasureCompression() => Compression;
+    public double MeasureCompression() => _uncompressedBytes == 0 ? Compression : Compression * _fileBytes / _uncompressedBytes;
+
+    /// <inheritdoc/>
+    public long MeasureRange(ReadOnlySpan<byte> from, ReadOnlySpan<byte> end)
+    {
+        var bytes = 0L;
+        new View(_values).Read(from, end, (key, value) =>
+        {
+            bytes += key.Length + value.Length;
+            return true;
+        });
+        return (long)(bytes * MeasureCompression());
+    }
 
     /// <inheritdoc/>
     public byte[]? Find(ReadOnlySpan<byte> key)
@@ -130,6 +148,25 @@ public sealed class SimulatedRecordDisk : IRecordDisk
 
     private static uint ChecksumOf(ReadOnlySpan<byte> bytes) => Topology.Crc32C.Compute(0, bytes);
 
+    private static byte[] Compress(byte[] bytes)
+    {
+        using var compressed = new MemoryStream();
+        using (var stream = new DeflateStream(compressed, CompressionLevel.Fastest))
+        {
+            stream.Write(bytes);
+        }
+
+        return compressed.ToArray();
+    }
+
+    private static byte[] Expand(byte[] bytes)
+    {
+        using var stream = new DeflateStream(new MemoryStream(bytes), CompressionMode.Decompress);
+        using var expanded = new MemoryStream();
+        stream.CopyTo(expanded);
+        return expanded.ToArray();
+    }
+
     // file = isWhole:u8  (keyBytes:i32  key  valueBytes:i32 (-1: deleted)  value) …  checksum:u32
     private void Write(Batch batch, bool isWhole)
     {
@@ -143,6 +180,12 @@ public sealed class SimulatedRecordDisk : IRecordDisk
 
         writer.Write(ChecksumOf(content.ToArray()));
         var (bytes, name) = (content.ToArray(), $"{(_files is [.., var last] ? int.Parse(last[..6], provider: null) + 1 : 1):D6}.sst");
+        if (Shrinks && Compresses)
+        {
+            bytes = Compress(bytes);
+            name += CompressedSuffix;
+        }
+
         _disk.Delete(Unfinished);
         try
         {
@@ -162,8 +205,9 @@ public sealed class SimulatedRecordDisk : IRecordDisk
         Apply(name, bytes);
     }
 
-    private void Apply(string name, byte[] bytes)
+    private void Apply(string name, byte[] file)
     {
+        var bytes = name.EndsWith(CompressedSuffix, StringComparison.Ordinal) ? Expand(file) : file;
         if (bytes.Length < 5 || ChecksumOf(bytes.AsSpan(..^4)) != BitConverter.ToUInt32(bytes.AsSpan(^4)))
         {
             throw new DamagedRecordsException($"The records are damaged: {_disk.PathOf(name)}.");
@@ -174,9 +218,12 @@ public sealed class SimulatedRecordDisk : IRecordDisk
         {
             _values.Clear();
             _fileBytes = 0;
+            _uncompressedBytes = 0;
         }
 
-        for (_fileBytes += bytes.Length; reader.BaseStream.Position < bytes.Length - 4;)
+        _fileBytes += file.Length;
+        _uncompressedBytes += bytes.Length;
+        while (reader.BaseStream.Position < bytes.Length - 4)
         {
             var (key, length) = (reader.ReadBytes(reader.ReadInt32()), reader.ReadInt32());
             _values.Remove(key);

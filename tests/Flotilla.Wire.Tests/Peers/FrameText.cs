@@ -32,6 +32,7 @@ internal static class FrameText
         Append(text, frame.LoopLagMs);
         Append(text, frame.MemoryBudget);
         Append(text, frame.DiskSpace);
+        Append(text, frame.ReplicaSpace);
         Append(text, frame.ReportFrom);
         Append(text, frame.Report);
         return text.ToString();

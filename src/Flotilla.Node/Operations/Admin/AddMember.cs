@@ -122,7 +122,7 @@ internal record AddMember(NodeId Node, string? Address) : AdminRequest
         }
 
         var shardBytes = MemoryMonitor.BytesOf(context.Local.Status);
-        var freeBytes = context.Services.Replicas.Memory.FreeSpaceAt(Node);
+        var freeBytes = context.Services.Replicas.Memory.SpaceForReplicaAt(Node);
         if (shardBytes > freeBytes)
         {
             return new MemberReply(

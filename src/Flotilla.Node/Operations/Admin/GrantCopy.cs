@@ -32,7 +32,7 @@ internal sealed record GrantCopy(NodeId Node, Incarnation Directory, int Believe
 /// they would all choose the emptiest node. It only prevents wasted copies; correctness does not depend on it. Thread-safe.
 /// </summary>
 /// <remarks>One shard has the grant at a time. Its leader renews it while the copy advances.</remarks>
-internal sealed class CopyGrants(ClusterState cluster)
+internal sealed class CopyGrants(ClusterState cluster, FleetSurvey survey)
 {
     private const double LapsesAfterMs = 3000;
 
@@ -90,6 +90,6 @@ internal sealed class CopyGrants(ClusterState cluster)
         }
 
         var copiedBytes = latestCopies.Sum(static route => route.Hosted?.Status.Bytes ?? 0);
-        return 2 * copiedBytes > traits.SpareBytes;
+        return 2 * copiedBytes > survey.RecordBytesIn(traits.SpareBytes);
     }
 }

@@ -106,10 +106,11 @@ internal sealed class DiskReport(
         var capacity = replicas.Disk.Capacity;
         var recordBytes = replicas.Disk.RecordBytes;
 
-        // A new replica also grows the log and the reserve for compactions, each by at most its own size. So as little as a third of the
-        // space below the limit may be available for its records.
+        // A new replica also grows the log and the reserve, each by at most its own size. So as little as a third of the space below the
+        // limit may be available for its records. On a large disk, only the reserve for a copy keeps growing, with the largest replica.
         var bytesBelowLimit = (capacity / 100 * SparePercent) - recordBytes;
-        var spareBytes = Math.Max(bytesBelowLimit / 3, bytesBelowLimit - (2 * IRecordDisk.CompactionBytes));
+        var bytesOnLargeDisk = bytesBelowLimit - (2 * IRecordDisk.CompactionBytes);
+        var spareBytes = Math.Max(bytesBelowLimit / 3, Math.Min(bytesOnLargeDisk, (bytesOnLargeDisk + replicas.Disk.CopyBytes) / 2));
         var leavingBytes = replicas.Records.BytesOnDisk(removed.DoomedBytes + replicas.Records.UnreclaimedBytes);
         var stayingBytes = Math.Max(0, recordBytes - leavingBytes);
         if (stayingBytes < capacity / 100 * CrowdedPercent)

@@ -47,7 +47,7 @@ internal static class CacheCapacity
             return 0;
         }
 
-        var maxFileBytes = MaxRecordFileBytes(recordSpace - node.LogGrowthBytes);
+        var maxFileBytes = MaxRecordFileBytes(recordSpace - node.LogGrowthBytes, node.Disk.CopyShare);
         LimitCheckpoints(node, maxFileBytes);
         node.Records.CompactIfShortOfSpace();
         if (node.Disk.IsFull)
@@ -73,8 +73,9 @@ internal static class CacheCapacity
         static long Limit(NodeTraits voter) => voter.CacheBytes > 0 ? voter.CacheBytes : long.MaxValue;
     }
 
-    /// <summary>How large the record files may become on this much disk space, which must also leave free space to compact them.</summary>
-    private static long MaxRecordFileBytes(long diskBytes) => Math.Max(diskBytes / 2, diskBytes - IRecordDisk.CompactionBytes);
+    /// <summary>How large the record files may become on this much disk space, which must also hold a compaction and a copy.</summary>
+    private static long MaxRecordFileBytes(long diskBytes, double copyShare) =>
+        Math.Max(diskBytes / 2, (long)((diskBytes - IRecordDisk.CompactionBytes) / (1 + copyShare)));
 
     private static void LimitCheckpoints(LocalReplicas node, long maxFileBytes)
     {

@@ -11,7 +11,8 @@ namespace Flotilla.Node.Replicas.Disk;
 /// of the modes quorum and async. A checkpoint writes changed records to the record files.
 /// - Below the reserve the disk is <em>low</em>. The node hands over leadership and accepts no new records. Its followers still
 ///   store entries of other leaders, and its registers still store writes of other nodes. This reserve includes space for the next
-///   checkpoints, and for compactions of the record files, without which deletes would free nothing.
+///   checkpoints, and for compactions of the record files, without which deletes would free nothing. It also includes a second copy of
+///   the largest replica, because a node that has fallen behind keeps its old records until a snapshot has arrived whole.
 /// - Below half of the log's reserve it is <em>full</em>. Replicas store no new entries or register writes, and no snapshot or
 ///   segment begins that would reduce the free space below that. The rest is for what a replica must always be able to write:
 ///   terms, votes and no-ops, and a segment for them.
@@ -67,6 +68,15 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
     /// <summary>Returns the temporary space that the running compactions take now.</summary>
     public Func<long> MeasureCompacting { get; init; } = static () => 0;
 
+    /// <summary>Returns the <see cref="CopyShare"/>.</summary>
+    public Func<double> MeasureCopyShare { get; init; } = static () => 0;
+
+    /// <summary>The fraction of the record files that the largest replica takes, among those that may have to import a snapshot.</summary>
+    public double CopyShare { get; private set; }
+
+    /// <summary>About the disk space of a second copy of that replica.</summary>
+    public long CopyBytes => (long)(CopyShare * RecordBytes);
+
     /// <summary>The space available to the records and their compactions together. It does not depend on the amount of garbage.</summary>
     public long RecordSpace { get; private set; }
 
@@ -80,6 +90,28 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
 
     /// <summary>How many bytes may be written before the disk is low.</summary>
     public long UsableSpace => Math.Max(0, FreeBytes - LowBytes);
+
+    /// <summary>The disk space of the largest new replica that fits, together with the reserve that it adds; 0 on a low disk.</summary>
+    public long ReplicaSpace
+    {
+        get
+        {
+            if (UsableSpace == 0)
+            {
+                return 0;
+            }
+
+            // Disks fill a little beyond their limit before writes stop, and their replicas must still fit on an equal disk. So a replica
+            // may use a quarter of the log's reserve.
+            var space = BoundedFreeBytes + _compactingBytes - _unwrittenBytes - (reserve / 4 * 3);
+
+            // The replica shares that space with the smaller of two reserves: the size of all records, or a compaction and the largest copy.
+            var besideAllRecords = (space - RecordBytes - _unwrittenBytes) / 2;
+            var spaceBesideCompaction = space - IRecordDisk.CompactionBytes;
+            var besideLargestCopy = Math.Min(spaceBesideCompaction - CopyBytes, spaceBesideCompaction / 2);
+            return Math.Max(besideAllRecords, besideLargestCopy);
+        }
+    }
 
     /// <summary>Whether the disk is nearly low: its usable space is below both a tenth of the records' space and one compaction.</summary>
     public bool IsShort => UsableSpace < Math.Min(RecordSpace / 10, IRecordDisk.CompactionBytes);
@@ -131,14 +163,16 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
     /// <summary>The disk counts as full below this many free bytes.</summary>
     private long FullBytes => reserve / 2;
 
-    /// <summary>The disk is low below this many free bytes: the reserve, plus the next checkpoint, plus one compaction.</summary>
+    /// <summary>The disk is low below this many free bytes: the reserve, the next checkpoint, one compaction and one copy.</summary>
     private long LowBytes
     {
         get
         {
-            // What a running compaction has taken so far comes out of the space that is reserved for compactions. The rest stays reserved.
-            var largestCompactionBytes = Math.Min(RecordBytes + _unwrittenBytes, IRecordDisk.CompactionBytes);
-            return reserve + _unwrittenBytes + Math.Max(0, largestCompactionBytes - _compactingBytes);
+            // A compaction and a copy each write some of the records a second time, so together they need at most the size of all.
+            var rewrittenBytes = Math.Min(RecordBytes + _unwrittenBytes, IRecordDisk.CompactionBytes + CopyBytes);
+
+            // What a running compaction has taken so far comes out of that space. The rest stays reserved.
+            return reserve + _unwrittenBytes + Math.Max(0, rewrittenBytes - _compactingBytes);
         }
     }
 
@@ -288,6 +322,7 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
             _compactingBytes = Math.Max(compactingBefore, MeasureCompacting());
         });
         RecordBytes = MeasureRecords();
+        CopyShare = MeasureCopyShare();
         _unwrittenBytes = MeasureUnwritten();
 
         // Compactions had taken at most _compactingBytes when the free space was read. So the true RecordSpace lies in a range, and the

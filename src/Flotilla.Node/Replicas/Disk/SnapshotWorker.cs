@@ -365,7 +365,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         });
 
         // The loop runs this after the input above, and even if that input was dropped because the replica is gone.
-        hosted.Loop.Inbox.Post(LoopInput.ForRun(() => Records.Writer.Abandon(unused)));
+        hosted.Loop.Inbox.Post(LoopInput.ForRun(() => Records.Abandon(unused)));
     }
 
     private void Failed(Exception e) => _fatal(e as NodeFailedException ?? new NodeFailedException(

@@ -45,7 +45,7 @@ internal static class SnapshotEffects
     {
         if (output.ReplacedStore is { } replaced)
         {
-            services.Records.Writer.Abandon(replaced);
+            services.Records.Abandon(replaced);
         }
 
         if (output.Stream is { } stream)

@@ -93,11 +93,32 @@ internal sealed class MemoryMonitor : PeriodicTask
     /// <summary>Returns the size of the records on disk, and by how much it may grow.</summary>
     public required Func<(long Bytes, long UsableSpace)> Disk { get; init; }
 
-    /// <summary>How many bytes of records may come to a node; unlimited if the node has not reported. Any thread.</summary>
-    public long FreeSpaceAt(NodeId node)
+    /// <summary>Returns the disk space that this node's records take for each of their bytes.</summary>
+    public required Func<double> SpacePerByte { get; init; }
+
+    /// <summary>Returns the disk space of the largest new replica that this node can take.</summary>
+    public required Func<long> ReplicaSpace { get; init; }
+
+    /// <summary>How many bytes of records fit into some disk space, if they compress like those of this node. Any thread.</summary>
+    public long RecordBytesIn(long diskBytes) => (long)(diskBytes / SpacePerByte());
+
+    /// <summary>
+    /// How many bytes of records a slot move may bring to a node; unlimited if the node has not reported. Those records are on the disk
+    /// twice for a while. Any thread.
+    /// </summary>
+    public long FreeSpaceAt(NodeId node) => RecordsThatFitAt(node, UsageAt(node).DiskSpace / 2);
+
+    /// <summary>The bytes of the largest replica that fits at a node; unlimited if the node has not reported. Any thread.</summary>
+    public long SpaceForReplicaAt(NodeId node)
     {
-        var (percent, budget, diskSpace) = UsageAt(node);
-        var spaceOnDisk = diskSpace / 2; // Records that arrive are on the disk twice for a while.
+        var diskSpace = node == _node ? ReplicaSpace() : _transport.LinkOf(node)?.Session?.Space.ReplicaSpace;
+        return RecordsThatFitAt(node, diskSpace ?? long.MaxValue);
+    }
+
+    private long RecordsThatFitAt(NodeId node, long diskBytes)
+    {
+        var (percent, budget, _) = UsageAt(node);
+        var spaceOnDisk = RecordBytesIn(diskBytes);
         if (_replicas().Any(static hosted => hosted.Cache.HasCheckpoints))
         {
             return spaceOnDisk;
@@ -181,7 +202,7 @@ internal sealed class MemoryMonitor : PeriodicTask
                 continue;
             }
 
-            session.ReportSpace(percent, _budget, Disk().UsableSpace);
+            session.ReportSpace(percent, _budget, Disk().UsableSpace, ReplicaSpace());
             if (session.Space.MemoryBudget > 0)
             {
                 Members.Learn(link.Peer, session.Space.MemoryBudget);

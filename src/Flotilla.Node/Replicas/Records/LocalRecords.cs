@@ -1,3 +1,4 @@
+using Flotilla.Data.Cache;
 using Flotilla.Machines.Disk;
 using Flotilla.Node.Replicas.Disk;
 using Flotilla.Node.Replicas.Loops;
@@ -53,8 +54,24 @@ internal sealed class LocalRecords : IAsyncDisposable
     /// <inheritdoc cref="RecordUpkeep.BytesOnDisk"/>
     public long BytesOnDisk(long uncompressedBytes) => _upkeep.BytesOnDisk(uncompressedBytes);
 
-    /// <summary>Checks that a snapshot of this size fits. If deleted records occupy the needed space, a compaction follows.</summary>
-    /// <param name="bytes">The uncompressed size, because nobody knows how well records compress before they have arrived.</param>
+    /// <inheritdoc cref="RecordUpkeep.SpacePerByte"/>
+    public double SpacePerByte => _upkeep.SpacePerByte;
+
+    /// <summary>The fraction of the files that the largest of some replicas takes. It counts only those that have other members.</summary>
+    public double LargestShareAmong(IEnumerable<HostedReplica> replicas) => replicas
+        .Where(static hosted => hosted.Members.Members.Count > 1)
+        .Select(hosted => _upkeep.ShareOf(hosted.Genesis.Group))
+        .DefaultIfEmpty()
+        .Max();
+
+    /// <summary>Deletes a store that no replica uses any more, and frees its space soon, because the next snapshot may need it.</summary>
+    public void Abandon(CachedStore store)
+    {
+        var bytes = store.Records.Bytes;
+        Writer.Abandon(store, deleted: () => _upkeep.Reclaim(store.Number, bytes));
+    }
+
+    /// <summary>Checks that so many bytes of a snapshot fit. If deleted records occupy the needed space, a compaction follows.</summary>
     /// <exception cref="IOException">The disk has too little free space now, or its free space can't be read.</exception>
     public void RequireSpace(long bytes)
     {
@@ -70,7 +87,8 @@ internal sealed class LocalRecords : IAsyncDisposable
         }
 
         throw new IOException(
-            $"The disk has no space for {bytes} bytes of a snapshot in addition to the reserve for the log.", NoSpace.DiskFull);
+            $"The disk has no space for {bytes} bytes of a snapshot in addition to the reserve for the log. Free up space on it.",
+            NoSpace.DiskFull);
     }
 
     /// <summary>Requests a compaction if the disk is short of space, and more than a tenth of the files is garbage.</summary>

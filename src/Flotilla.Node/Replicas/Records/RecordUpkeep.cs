@@ -44,6 +44,7 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
     private double _compression = 1; // The size of the files divided by their uncompressed size.
     private bool _hasCompacted; // since _compression was measured
     private long _fileBytesAtLastTick;
+    private volatile Dictionary<GroupId, double> _shares = []; // Replaced as a whole, and never changed.
     private long _unmeasuredBytes; // How much the size of the files has risen and fallen since _compression was measured.
 
     /// <summary>The uncompressed bytes of the stores that wait for <see cref="Reclaim"/>. Any thread.</summary>
@@ -51,6 +52,12 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
 
     /// <summary>Estimates the disk space of stored records, as if all were compressed equally well. Any thread.</summary>
     public long BytesOnDisk(long uncompressedBytes) => (long)(uncompressedBytes * Volatile.Read(ref _compression));
+
+    /// <summary>The disk space that a copy needs for each byte of <see cref="RecordStores.RecordBytes"/>; at most 1. Any thread.</summary>
+    public double SpacePerByte { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); } = 1;
+
+    /// <summary>The fraction of the files that belongs to a group. It changes far more slowly than their size. Any thread.</summary>
+    public double ShareOf(GroupId group) => _shares.GetValueOrDefault(group);
 
     /// <summary>Frees the space of a store that was just dropped, once no view keeps it. Any thread.</summary>
     public void Reclaim(uint store, long bytes)
@@ -81,7 +88,7 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
             _hasCompacted = true;
         }
 
-        await UpdateCompressionAsync();
+        await UpdateMeasurementsAsync();
         if (IsCompactionDue())
         {
             _commitsWhenDue ??= _commitsAtLastTick;
@@ -97,7 +104,7 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
         {
             await RunOnOwnThreadAsync(() => Compact(stop));
             _hasCompacted = true;
-            await UpdateCompressionAsync();
+            await UpdateMeasurementsAsync();
         }
         else if (NodeClock.Now >= _scrubAt)
         {
@@ -117,17 +124,29 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
     /// A measurement visits every file, so it is repeated only once the files have changed by 1/64, or after a compaction. That may have
     /// removed records that took almost no space, and with the old ratio the remaining ones would look like garbage.
     /// </summary>
-    private async Task UpdateCompressionAsync()
+    private async Task UpdateMeasurementsAsync()
     {
         var fileBytes = stores.Disk.Bytes;
         _unmeasuredBytes += Math.Abs(fileBytes - _fileBytesAtLastTick);
         _fileBytesAtLastTick = fileBytes;
-        if (stores.Disk.Compresses && (_hasCompacted || _unmeasuredBytes > fileBytes / 64) && disk.IsInPlace())
+        if ((_hasCompacted || _unmeasuredBytes > fileBytes / 64) && disk.IsInPlace())
         {
             _hasCompacted = false;
             _unmeasuredBytes = 0; // A failure is not retried at once, so that it can't prevent compactions and scrubs.
-            await RunOnOwnThreadAsync(() => Volatile.Write(ref _compression, stores.Disk.MeasureCompression()));
+            await RunOnOwnThreadAsync(Measure);
         }
+    }
+
+    private void Measure()
+    {
+        var compression = stores.Disk.Compresses ? stores.Disk.MeasureCompression() : 1;
+        Volatile.Write(ref _compression, compression);
+
+        // The ratio alone overestimates small records, whose overhead is larger in memory than in the files.
+        var recordBytes = stores.RecordBytes;
+        var fileBytes = Math.Max(1.0, stores.Disk.Bytes);
+        SpacePerByte = recordBytes == 0 ? 1 : Math.Min(compression, fileBytes / recordBytes);
+        _shares = stores.MeasureGroups().ToDictionary(static group => group.Key, group => Math.Min(1, group.Value / fileBytes));
     }
 
     /// <summary>Updates the figures that are tracked from tick to tick, and decides whether a full compaction is worth its cost.</summary>

@@ -165,10 +165,17 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
     });
 
     /// <summary>Deletes a store (the records of one replica) that no replica uses any more.</summary>
-    public void Abandon(CachedStore store) => Add(() =>
+    /// <param name="store">The store.</param>
+    /// <param name="deleted">Called on the writer's thread, unless the disk is too full for the deletion.</param>
+    public void Abandon(CachedStore store, Action deleted) => Add(() =>
     {
         stores.Abandon(store.Number);
-        _ = TryCommit([]); // Even a commit without checkpoints deletes the abandoned stores.
+
+        // Even a commit without checkpoints deletes the abandoned stores.
+        if (TryCommit([]))
+        {
+            deleted();
+        }
     });
 
     /// <summary>Deletes the stores that were given up.</summary>

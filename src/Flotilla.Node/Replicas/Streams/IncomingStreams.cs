@@ -13,6 +13,15 @@ namespace Flotilla.Node.Replicas.Streams;
 /// Imports the snapshots that leaders stream to this node's followers. Only a few run at a time, so that memory is bounded. All work runs
 /// in order on one thread, the lane. Thread-safe.
 /// </summary>
+/// <remarks>
+/// The size of a snapshot on disk is unknown until it is written, because the files are compressed. Therefore:
+/// <list type="number">
+/// <item>An import that runs alone begins even if it would not fit uncompressed. It is given up before it would fill the disk.</item>
+/// <item>Imports run together only if all fit uncompressed. Otherwise they could keep taking the space that one of them needs.</item>
+/// <item>After an import was given up, the next one of that shard begins only once its estimated size fits. The estimate expires, since
+/// the rest of the snapshot may compress better than the part that was seen.</item>
+/// </list>
+/// </remarks>
 internal sealed class IncomingStreams(LocalRecords records, BulkThrottle throttle, ILogger log) : IAsyncDisposable
 {
     /// <summary>More than one, so that a slow or silent sender does not hold up all others.</summary>
@@ -21,9 +30,15 @@ internal sealed class IncomingStreams(LocalRecords records, BulkThrottle throttl
     /// <summary>How long a failure is shown as a warning.</summary>
     private const double WarningMs = 11_000;
 
+    /// <summary>An estimate lasts this many times as long as its import took, so that hopeless imports cause little load.</summary>
+    private const double EstimateLifetimeFactor = 10;
+
+    private const double LeastEstimateLifetimeMs = 60_000;
+
     private readonly WorkLane _lane = new("stream-imports", records.Fail);
     private readonly List<StreamImport> _running = []; // Only for the lane.
     private readonly List<(HostedReplica Hosted, Effect.ImportChunk First)> _waiting = []; // Only for the lane.
+    private readonly Dictionary<GroupId, (double SpacePerByte, Instant Until)> _estimates = []; // Only for the lane.
     private volatile Tuple<string, Instant>? _failure;
 
     /// <summary>For operators: why an import has failed lately, or null.</summary>
@@ -72,21 +87,44 @@ internal sealed class IncomingStreams(LocalRecords records, BulkThrottle throttl
         while (_running.Count < MaxRunning && _waiting.Count > 0)
         {
             var (hosted, firstChunk) = _waiting[0];
-            _waiting.RemoveAt(0);
             try
             {
-                // An import begins only if the disk has space to finish it and all running ones.
-                records.RequireSpace(firstChunk.Snapshot.Bytes + _running.Sum(static running => running.MissingBytes));
+                if (MustWaitForSpace(firstChunk.Snapshot))
+                {
+                    return;
+                }
+
+                records.RequireSpace(EstimatedSpaceFor(hosted, firstChunk.Snapshot));
             }
             catch (IOException e)
             {
+                _waiting.RemoveAt(0);
                 records.Writer.Tidy(); // The store of an import from before the last start may be occupying the space.
                 Refuse(hosted, firstChunk.Stream, e);
                 continue;
             }
 
+            _waiting.RemoveAt(0);
             _running.Add(new StreamImport(hosted, firstChunk.Snapshot, records, _lane));
             await ImportAsync(_running[^1], firstChunk);
+        }
+    }
+
+    private bool MustWaitForSpace(SnapshotMeta snapshot) =>
+        _running.Count > 0 && !records.Space.HasSpaceFor(snapshot.Bytes + _running.Sum(static running => running.MissingBytes));
+
+    /// <summary>The disk space that a snapshot needs according to the last failed import of its shard; 0 if that is not known.</summary>
+    private long EstimatedSpaceFor(HostedReplica hosted, SnapshotMeta snapshot) =>
+        _estimates.TryGetValue(hosted.Genesis.Group, out var estimate) && NodeClock.Now < estimate.Until
+            ? (long)(snapshot.Bytes * estimate.SpacePerByte)
+            : 0;
+
+    private void KeepEstimateOf(StreamImport failed)
+    {
+        if (failed.SpacePerByte is { } spacePerByte)
+        {
+            var lifetimeMs = Math.Max(LeastEstimateLifetimeMs, EstimateLifetimeFactor * NodeClock.Now.MsSince(failed.BeganAt));
+            _estimates[failed.Hosted.Genesis.Group] = (spacePerByte, NodeClock.Now.PlusMs(lifetimeMs));
         }
     }
 
@@ -112,6 +150,7 @@ internal sealed class IncomingStreams(LocalRecords records, BulkThrottle throttl
         }
         catch (IOException e)
         {
+            KeepEstimateOf(import);
             End(import, isInstalled: false);
             Refuse(hosted, chunk.Stream, e);
         }
@@ -123,12 +162,13 @@ internal sealed class IncomingStreams(LocalRecords records, BulkThrottle throttl
         if (isInstalled)
         {
             _failure = null;
+            _estimates.Remove(import.Hosted.Genesis.Group);
             import.Hosted.Progress.SnapshotImport.End();
             log.SnapshotReceived(import.Hosted.Genesis.Shard, import.Snapshot.Index.Value, import.Snapshot.Bytes);
         }
         else
         {
-            records.Writer.Abandon(import.Store);
+            records.Abandon(import.Store);
         }
     }
 

@@ -21,6 +21,7 @@ internal sealed class StreamImport(HostedReplica hosted, SnapshotMeta snapshot, 
     private readonly long _fileBytes = Math.Min(MaxFileBytes, MemoryBudget.OfProcess.CheckpointBytes / (2 * IncomingStreams.MaxRunning));
     private readonly ImageImport _import = new(records.Stores, hosted.Genesis.Group, snapshot, "The leader's snapshot");
     private PendingFile? _pendingFile;
+    private long _receivedBytes;
 
     public HostedReplica Hosted => hosted;
 
@@ -31,6 +32,15 @@ internal sealed class StreamImport(HostedReplica hosted, SnapshotMeta snapshot, 
     /// <summary>About how many bytes have yet to come.</summary>
     public long MissingBytes { get; private set; } = snapshot.Bytes;
 
+    /// <summary>When the import began.</summary>
+    public Instant BeganAt { get; } = NodeClock.Now;
+
+    /// <summary>
+    /// The disk space that the import needs for each byte of the stream, if the rest compresses like the files so far. Null before the
+    /// first file is written.
+    /// </summary>
+    public double? SpacePerByte { get; private set; }
+
     /// <inheritdoc cref="InstallSnapshot.IsUrgent"/>
     public bool IsUrgent { get; private set; }
 
@@ -40,6 +50,7 @@ internal sealed class StreamImport(HostedReplica hosted, SnapshotMeta snapshot, 
     {
         _import.Add(chunk.Data);
         IsUrgent = chunk.IsUrgent;
+        _receivedBytes += chunk.Data.Length;
         MissingBytes = _import.IsComplete ? 0 : Math.Max(0, MissingBytes - chunk.Data.Length);
 
         // Begin the next file at the end of the snapshot, or once enough records have come beyond those of the file being written.
@@ -47,9 +58,7 @@ internal sealed class StreamImport(HostedReplica hosted, SnapshotMeta snapshot, 
         if (_import.IsComplete || collectedBytes >= _fileBytes)
         {
             await AwaitPendingFileAsync();
-            records.RequireSpace(Store.FileBytes + MissingBytes);
-            var part = _import.TakePart();
-            _pendingFile = new PendingFile(part.Changes, Store.UnwrittenBytes, records.Writer.WriteAsync(part, _fileBytes));
+            BeginFile();
         }
 
         if (!_import.IsComplete)
@@ -59,6 +68,21 @@ internal sealed class StreamImport(HostedReplica hosted, SnapshotMeta snapshot, 
 
         await AwaitPendingFileAsync();
         return _import.Finish();
+    }
+
+    private void BeginFile()
+    {
+        // The data directory of a new node still has the level at which its cluster began, and that level may not compress the files.
+        // If the level can't be stored now, the next file tries again.
+        if (_import.Level is { } level)
+        {
+            _ = records.Writer.KeepLevel(level);
+        }
+
+        // Nobody knows how well the records compress before they are written. So each file must fit uncompressed, but not the whole rest.
+        records.RequireSpace(Store.FileBytes);
+        var part = _import.TakePart();
+        _pendingFile = new PendingFile(part.Changes, Store.UnwrittenBytes, _receivedBytes, records.Writer.WriteAsync(part, _fileBytes));
     }
 
     private async Task AwaitPendingFileAsync()
@@ -73,9 +97,13 @@ internal sealed class StreamImport(HostedReplica hosted, SnapshotMeta snapshot, 
 
             file.Changes.Committed();
             _pendingFile = null;
+
+            // Until its last file is written, the import needs the uncompressed size of one file in addition.
+            var compression = (double)records.Stores.MeasureStore(Store.Number) / file.EndOffset;
+            SpacePerByte = compression + ((double)Math.Max(file.Bytes, Store.FileBytes) / Math.Max(snapshot.Bytes, file.EndOffset));
         }
     }
 
     /// <summary>A file that is being written. Its task completes with null on success, or with the reason why there was no space.</summary>
-    private sealed record PendingFile(StoreCheckpoint Changes, long Bytes, Task<IOException?> Written);
+    private sealed record PendingFile(StoreCheckpoint Changes, long Bytes, long EndOffset, Task<IOException?> Written);
 }

@@ -75,8 +75,7 @@ public sealed record RemovalForecast(ShardId Shard, RemovalEffect Effect, int Co
 
         NodeId SuccessorFor(ShardMembership shard, NodeId[] leaving)
         {
-            // A node's usable space is half of its free space, so each planned byte takes half a byte of it.
-            var filled = plannedBytes.Where(planned => fleet.Find(planned.Key)!.UsableSpace - (planned.Value / 2) < shard.Bytes);
+            var filled = plannedBytes.Where(planned => fleet.Find(planned.Key)!.UsableSpace - planned.Value < shard.Bytes);
             NodeId[] excluded = [.. leaving, .. filled.Select(static planned => planned.Key)];
             return PlacementRule.BestAddition(shard with { Refusing = excluded }, fleet);
         }

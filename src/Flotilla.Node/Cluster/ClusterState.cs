@@ -54,6 +54,7 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
     private ImmutableSortedDictionary<NodeId, NodeAddresses> _nodes = ImmutableSortedDictionary<NodeId, NodeAddresses>.Empty;
     private ImmutableHashSet<NodeId> _avoidingLeadership = [];
     private ImmutableHashSet<NodeId> _shuttingDown = [];
+    private ImmutableDictionary<NodeId, (Incarnation Directory, ulong Boot)> _lastShutdowns = [];
     private ImmutableHashSet<NodeId> _singleShardNodes = [];
     private ImmutableDictionary<NodeId, NodeLoad> _loads = ImmutableDictionary<NodeId, NodeLoad>.Empty;
     private ImmutableDictionary<NodeId, NodeTraits> _traits = ImmutableDictionary<NodeId, NodeTraits>.Empty;
@@ -192,9 +193,19 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
     public void LearnAvoidsLeadership(NodeId node, bool avoidsLeadership) =>
         ImmutableInterlocked.Update(ref _avoidingLeadership, (seen, node) => avoidsLeadership ? seen.Add(node) : seen.Remove(node), node);
 
-    /// <summary>Stores whether another node is shutting down.</summary>
-    public void LearnShutdown(NodeId node, bool applies) =>
+    /// <summary>Stores whether the process of another node, with this data directory and boot number, is shutting down.</summary>
+    public void LearnShutdown(NodeId node, Incarnation directory, ulong boot, bool applies)
+    {
         ImmutableInterlocked.Update(ref _shuttingDown, (seen, node) => applies ? seen.Add(node) : seen.Remove(node), node);
+        if (applies)
+        {
+            ImmutableInterlocked.Update(ref _lastShutdowns, seen => seen.SetItem(node, (directory, boot)));
+        }
+    }
+
+    /// <summary>Whether a process of another node has announced a graceful shutdown. That stays known after its restart.</summary>
+    public bool HasAnnouncedShutdown(NodeId node, Incarnation directory, ulong boot) =>
+        Volatile.Read(ref _lastShutdowns).TryGetValue(node, out var last) && last == (directory, boot);
 
     /// <summary>Whether this or another node has begun a graceful shutdown. Releases before 1.10.0 do not say.</summary>
     public bool IsShuttingDown(NodeId node) => node == Self

@@ -396,7 +396,7 @@ internal sealed partial class Gossip : IAsyncDisposable
             if (node != _cluster.Self)
             {
                 hasNewAddress |= _cluster.Learn(node, NodeAddresses.Of(record));
-                _cluster.LearnShutdown(node, record.IsShuttingDown);
+                _cluster.LearnShutdown(node, new Incarnation(record.Incarnation), record.Boot, record.IsShuttingDown);
                 _cluster.LearnAvoidsLeadership(node, record.AvoidsLeadership);
                 _cluster.LearnLoad(node, record.Load);
                 _hasRoutingNews |= _cluster.ZoneOf(node) != record.Traits.Zone; // A new zone must reach the stored table.

@@ -14,6 +14,7 @@ namespace Flotilla.Node.Cluster;
 /// <item>When a node that was gone returns, the timers of the others in its zone restart. They are probably about to start too.</item>
 /// <item>A node that reports that it is stalled counts as silent. It still counts as answering until it is gone.</item>
 /// <item>A node in a crash loop counts as silent since its first failure, until it has run stably.</item>
+/// <item>A graceful shutdown is no failure, but the node is silent until it runs again.</item>
 /// <item>A node in maintenance is never gone, and its restarts do not count as a crash loop.</item>
 /// </list>
 /// </remarks>
@@ -120,9 +121,10 @@ internal sealed class Silences(
         }
 
         // The boot number also shows a restart that was too quick for two ticks to notice.
-        if (before.Boot is not null && boot != before.Boot)
+        if (before.Boot is { } endedBoot && boot != endedBoot)
         {
-            return before.History.AfterFailure().AfterDowntime(elapsedMs);
+            var wasGraceful = cluster.HasAnnouncedShutdown(node, before.Directory, endedBoot);
+            return (wasGraceful ? before.History : before.History.AfterFailure()).AfterDowntime(elapsedMs);
         }
 
         var stableMs = Math.Min(StableMs, goneAfter(node)?.TotalMilliseconds ?? StableMs);

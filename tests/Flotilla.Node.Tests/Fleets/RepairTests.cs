@@ -83,6 +83,24 @@ public sealed class RepairTests
         Assert.Equal(3, cluster[0].VotesOf(looping));
     }
 
+    [SimulatedTheory(Seeds = "1,2"), InlineData(0), InlineData(1.5)]
+    public async Task Graceful_restarts_are_no_crash_loop_and_do_not_hide_a_later_one(double downSeconds)
+    {
+        var cluster = await StartAsync("aaa", shards: 1);
+        await Claim.PassAsync(2);
+        for (var restart = 0; restart < 3; restart++)
+        {
+            await cluster[2].StopAsync();
+            await Claim.PassAsync(downSeconds);
+            await cluster[2].StartAsync();
+            await Claim.PassAsync(2);
+        }
+
+        Assert.Equal(0, cluster[0].Redundancy().UnderReplicated);
+        await CrashRepeatedlyAsync(cluster[2], times: 3);
+        Assert.Equal(1, cluster[0].Redundancy().UnderReplicated);
+    }
+
     [SimulatedFact(Seeds = "1"), Slow]
     public async Task A_node_in_maintenance_is_not_replaced_until_that_expires_and_other_nodes_are()
     {

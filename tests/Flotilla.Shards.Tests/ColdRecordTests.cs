@@ -69,7 +69,7 @@ public sealed class ColdRecordTests
         Assert.All(hanging, id => Assert.Null(fleet.Code(id)));
 
         var (write, steps) = (fleet.Execute(leader, Command.Delete(B("a"))), fleet.Steps);
-        Assert.All(hanging, id => Assert.Equal(ResultCode.NoQuorum, fleet.Result(id).Code));
+        Assert.All(hanging, id => Assert.Equal(new Reason.Busy(BusyCause.SlowRead), fleet.Result(id).Reason));
         Assert.Equal(ResultCode.Indeterminate, fleet.Result(write).Code);
         Assert.Equal((term, 0), (fleet.Leader.Replica!.Raft.Term, leader.Replica!.Admission.Count));
         Assert.InRange(fleet.Steps - steps, 1, 3000);

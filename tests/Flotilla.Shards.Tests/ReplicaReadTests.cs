@@ -132,7 +132,7 @@ public sealed class ReplicaReadTests
         var early = fleet.Get(follower, "a", deadlineMs: 300);
         var late = fleet.Get(follower, "a");
         fleet.Run(301);
-        Assert.Equal(ResultCode.NoQuorum, fleet.Code(early));
+        Assert.Equal(new Reason.Busy(BusyCause.SlowRead), fleet.Answers[early].Reason);
         Assert.Null(fleet.Code(late));
         follower.FailFetches = 0;
         Assert.Equal("1", Text(fleet.Result(late).Value));

@@ -97,10 +97,9 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
             return RequestFromVoterAsync(stream, route, request, target.TimeoutMs!.Value, more);
         }
 
-        var limited = target.TimeoutMs is { } ms
-            ? request with { Deadline = Instant.Min(request.Deadline, NodeClock.Now.PlusMs(ms)) }
-            : request;
-        return Attempts.RemoteAsync(stream, route, limited, hops: 0, target.AnyReplica, more);
+        return target.TimeoutMs is { } ms
+            ? RequestFromTailAsync(stream, route, request, ms, more)
+            : Attempts.RemoteAsync(stream, route, request, hops: 0, target.AnyReplica, more);
     }
 
     /// <inheritdoc/>
@@ -114,6 +113,16 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
         {
             transport.StreamOf(target.Node, target.Route!.Shard)?.FlushIfDirty();
         }
+    }
+
+    /// <summary>Makes a short attempt at the tail of a chain. A tail that is too slow or busy leaves the read to the leader.</summary>
+    [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
+    private static async ValueTask<Outcome> RequestFromTailAsync(
+        PeerSession stream, ShardRoute route, ReplicaRequest request, double timeoutMs, bool more)
+    {
+        var limited = request with { Deadline = Instant.Min(request.Deadline, NodeClock.Now.PlusMs(timeoutMs)) };
+        var outcome = await Attempts.RemoteAsync(stream, route, limited, hops: 0, anyReplica: true, more);
+        return outcome.Code == ResultCode.Overloaded ? Outcome.Of(ResultCode.NotLeader, outcome.Detail, outcome.Leader) : outcome;
     }
 
     /// <summary>

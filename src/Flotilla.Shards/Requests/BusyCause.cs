@@ -23,4 +23,7 @@ public enum BusyCause
 
     /// <summary>Data that a script had read expired before the commit. The leader reruns the script, so clients never see this.</summary>
     OverdueScript = 7,
+
+    /// <summary>The deadline of a read passed while the replica loaded records from its disk, or worked on earlier requests.</summary>
+    SlowRead = 8,
 }

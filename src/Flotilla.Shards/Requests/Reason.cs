@@ -48,6 +48,8 @@ public abstract record Reason
                 + "Nothing was written. Send fewer of them at once",
             BusyCause.Checkpoint => "the request timed out (--request-timeout) while the leader's disk was behind with earlier writes. "
                 + "Nothing was written. flotilla status shows whether that disk fails",
+            BusyCause.SlowRead => "the read timed out (--request-timeout) while it waited for the disk, or for earlier requests of its "
+                + "shard. Send fewer requests at once, or give the nodes faster disks or more memory (--memory)",
             BusyCause.OutdatedScript => "keys that the script reads kept expiring or changing before its commit. Nothing was written",
             _ => "too many calls wait for this shard; nothing was written, try again a little later",
         };

@@ -16,6 +16,9 @@ public sealed record ScanPage(ResultCode Code, IReadOnlyList<Record> Records, bo
     /// </summary>
     public SlotSet Slots { get; init; } = SlotSet.Empty;
 
+    /// <summary>Why the replica has refused the page, if the code is not specific enough. Other nodes receive only its text.</summary>
+    public Reason? Reason { get; init; }
+
     /// <summary>The number of all records in these slots, if it was asked for and is known without reading them.</summary>
     public long? Count { get; init; }
 

@@ -103,7 +103,8 @@ internal sealed class LoopRequests(LoopServices services)
 
         foreach (var (id, page) in output.Pages)
         {
-            var beganAt = hosted.Calls.Complete(id, template with { Page = page });
+            var detail = page.Reason is { } reason ? stall ?? Explanations.Of(hosted, reason) : null;
+            var beganAt = hosted.Calls.Complete(id, template with { Page = page, Detail = detail });
             latencies = latencies.With(beganAt, now);
         }
 

@@ -138,7 +138,7 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
     {
         var diverted = new List<PendingRead>();
         Divert(diverted);
-        diverted.ForEach(read => Reply(in read, ResultCode.NotLeader));
+        diverted.ForEach(read => Reply(in read, CommandResult.Of(ResultCode.NotLeader)));
     }
 
     /// <summary>How many reads wait for a reason.</summary>
@@ -339,7 +339,8 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
         {
             if (unanswered[i].Deadline <= Now)
             {
-                Refuse(in unanswered[i], unanswered[i].FirstBlockedAt is null ? ResultCode.NoQuorum : ResultCode.Locked);
+                Count--;
+                Reply(in unanswered[i], LateRefusalOf(in unanswered[i], batch));
                 continue;
             }
 
@@ -350,21 +351,33 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
         batch.Reads.RemoveRange(batch.Next + kept, unanswered.Length - kept);
     }
 
+    // Only a read that still needs something from the leader, or from a majority, lacks a quorum. The others wait for this replica alone.
+    private CommandResult LateRefusalOf(in PendingRead read, Batch batch)
+    {
+        if (read.FirstBlockedAt is not null)
+        {
+            return CommandResult.Of(ResultCode.Locked);
+        }
+
+        var waitsOnlyHere = batch == _stale || batch == _blockedStale || batch == _blocked || batch.Ticket.Index <= Raft.CommitIndex;
+        return waitsOnlyHere ? CommandResult.Of(BusyCause.SlowRead) : CommandResult.Of(ResultCode.NoQuorum);
+    }
+
     private void Refuse(in PendingRead read, ResultCode code)
     {
         Count--;
-        Reply(in read, code);
+        Reply(in read, CommandResult.Of(code));
     }
 
-    private void Reply(in PendingRead read, ResultCode code)
+    private void Reply(in PendingRead read, CommandResult refusal)
     {
         if (read.Scan is null)
         {
-            Output.Replies.Add((read.Id, CommandResult.Of(code)));
+            Output.Replies.Add((read.Id, refusal));
         }
         else
         {
-            Output.Pages.Add((read.Id, new ScanPage(code, [], false)));
+            Output.Pages.Add((read.Id, new ScanPage(refusal.Code, [], false) { Reason = refusal.Reason as Reason.Busy }));
         }
     }
 

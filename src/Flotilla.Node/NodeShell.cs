@@ -105,7 +105,7 @@ public sealed partial class NodeShell : IShell, IAsyncDisposable
         var gossipOptions = new GossipOptions(state.Genesis.ClusterId, options.NodeId.Value, state.Incarnation.Value, state.BootNumber);
         _gossip = new Gossip(_cluster, _transport, gossipOptions, KeptTopology.Read(state, _log), _saver, _log);
 
-        var rescued = new RescuedValues(WatchLimits.For(MemoryBudget.OfProcess.HeapBytes, Machine.Current.MaxOpenFiles).MaxQueuedBytes);
+        var rescued = new RescuedValues(MemoryBudget.OfProcess.Watches(Machine.Current.MaxOpenFiles).MaxQueuedBytes);
         var replicaOptions = options with { Replica = options.Replica with { ValueRescuer = rescued } };
         _replicas = new LocalReplicas(replicaOptions, state, loops, _transport, _cluster, _gossip, Fail, _log);
 

@@ -103,7 +103,7 @@ internal sealed class ShellCore
         InsightCalls = new InsightCalls(network.Calls, transport, log);
         var announcer = new FilterAnnouncer();
         var sources = new WatchSources(cluster, transport, node?.Watches, announcer);
-        var watchLimits = WatchLimits.For(MemoryBudget.OfProcess.HeapBytes, Machine.Current.MaxOpenFiles);
+        var watchLimits = MemoryBudget.OfProcess.Watches(Machine.Current.MaxOpenFiles);
         watchLimits = watchLimits with { MaxWatches = options.MaxWatches ?? watchLimits.MaxWatches };
         var watches = new Watches(cluster, sources, watchLimits, options.RequestTimeout, log, announcer);
         problems.Register(watches.Problems);

@@ -77,8 +77,9 @@ public sealed class ManyWatchesTests
     [Theory]
     [InlineData(1536, 20_000, 12_288)]
     [InlineData(1536, 4096, 2460)]
+    [InlineData(160, 20_000, 1024)]
     [InlineData(16, 20_000, 256)]
     [InlineData(100_000, 1_000_000, 100_000)]
     public void The_limit_on_watches_follows_the_memory_and_the_open_files(long heapMiB, long openFiles, int watches) =>
-        Assert.Equal(watches, WatchLimits.For(heapMiB << 20, openFiles).MaxWatches);
+        Assert.Equal(watches, new Replicas.Memory.MemoryBudget(heapMiB << 20).Watches(openFiles).MaxWatches);
 }

@@ -15,8 +15,11 @@ internal sealed class LoopConnection : ConnectionContext
     private const int SmallBufferBytes = 4 << 10;
     private const int LargeBufferBytes = 64 << 10;
 
+    /// <summary>A client that does not read can hold this much output before a flush waits, and so before any limit counts it.</summary>
+    private const int UnnoticedOutputBytes = 32 << 10;
+
     private static readonly PipeOptions ReceiveOptions = Options(PipeScheduler.ThreadPool, 1 << 20);
-    private static readonly PipeOptions ImmediateSendOptions = Options(PipeScheduler.Inline, 64 << 10);
+    private static readonly PipeOptions ImmediateSendOptions = Options(PipeScheduler.Inline, UnnoticedOutputBytes);
     private static readonly PipeOptions CoalescedSendOptions = Options(PipeScheduler.ThreadPool, 64 << 10);
     private static long _lastId;
 
@@ -132,8 +135,9 @@ internal sealed class LoopConnection : ConnectionContext
                 while (!unsent.IsEmpty)
                 {
                     // Each write is a system call, so short segments of the pipe are first copied into one buffer.
+                    // That buffer is no larger than needed, because a client that does not read keeps it.
                     var needsNoCopy = unsent.IsSingleSegment || unsent.First.Length >= LargeBufferBytes;
-                    using var joined = needsNoCopy ? null : MemoryPool<byte>.Shared.Rent(LargeBufferBytes);
+                    using var joined = needsNoCopy ? null : MemoryPool<byte>.Shared.Rent((int)Math.Min(unsent.Length, LargeBufferBytes));
                     var chunk = joined is null ? unsent.First : Join(unsent, joined.Memory);
                     await stream.WriteAsync(chunk, CancellationToken.None);
                     unsent = unsent.Slice(chunk.Length);

@@ -14,6 +14,9 @@ internal static class ServerSentEvents
     /// <summary>The most bytes that the name, the field names and the line ends add to an event.</summary>
     private const int MaxFrameBytes = 32;
 
+    /// <summary>Longer data is split across the output's buffers. In one piece, it could leave half of each buffer unused.</summary>
+    private const int MaxPieceBytes = 512;
+
     /// <summary>Writes a change. Returns about how many bytes that took, or null if there was no memory for it.</summary>
     public static async ValueTask<long?> TryWriteChange(HttpExchange exchange, PipeWriter output, WatchEvent read, bool hasValues)
     {
@@ -30,7 +33,7 @@ internal static class ServerSentEvents
 
         // A value with a Type is a hash or collection that was converted to JSON. Unlike a string it is a copy, so it needs reserved
         // memory.
-        var hasMemory = value.Type is null || exchange.Permit.TryHold(value.Bytes.Length, isForAnswer: true);
+        var hasMemory = value.Type is null || exchange.Permit.TryHold(value.Bytes.Length, isForWatch: true);
         return hasMemory ? await WriteLong(exchange, output, read, value) : null;
     }
 
@@ -113,7 +116,16 @@ internal static class ServerSentEvents
     /// <summary>Writes an event whose data is JSON, which has no line breaks. Returns how many bytes that took.</summary>
     public static int Write(IBufferWriter<byte> output, string cursor, ReadOnlySpan<byte> name, ReadOnlySpan<byte> data)
     {
-        // Each call of the output takes a lock, so the event is written in one piece.
+        if (data.Length > MaxPieceBytes)
+        {
+            var headBytes = WriteHead(output.GetSpan(cursor.Length + MaxFrameBytes), cursor, name);
+            output.Advance(headBytes);
+            output.Write(data);
+            output.Write("\n\n"u8);
+            return headBytes + data.Length + 2;
+        }
+
+        // Each call of the output takes a lock, so a short event is written in one piece.
         var space = output.GetSpan(cursor.Length + data.Length + MaxFrameBytes);
         var length = WriteHead(space, cursor, name);
         length = Append(space, length, data);

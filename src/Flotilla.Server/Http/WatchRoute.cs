@@ -25,7 +25,7 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
     private const int FlushBytes = 32 << 10;
 
     /// <summary>About how many bytes the buffers of a connection hold while its client does not read.</summary>
-    private const int UnsentBytes = 128 << 10;
+    private const int UnsentBytes = 96 << 10;
 
     /// <summary>
     /// True if the client is a browser's <c>EventSource</c>. It gives up for good on any status but 200, and connects again after
@@ -255,7 +255,7 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
             return !(await flushing).IsCompleted;
         }
 
-        if (!exchange.Permit.TryHold(UnsentBytes, isForAnswer: true))
+        if (!exchange.Permit.TryHold(UnsentBytes, isForWatch: true))
         {
             exchange.Abort();
         }

@@ -42,8 +42,8 @@ internal sealed class Intake(RequestLimits limits)
         /// Raises the memory that is reserved for the request or its answer to a total. False, and without effect, if there is no memory.
         /// </summary>
         /// <param name="bytes">The total.</param>
-        /// <param name="isForAnswer">True for an answer that can no longer be refused. On failure, its client must be disconnected.</param>
-        public bool TryHold(long bytes, bool isForAnswer = false)
+        /// <param name="isForWatch">True for the unsent events of a watch. On failure, its client must be disconnected.</param>
+        public bool TryHold(long bytes, bool isForWatch = false)
         {
             var memory = intake.Limits.Memory;
             if (bytes <= Bytes)
@@ -51,7 +51,7 @@ internal sealed class Intake(RequestLimits limits)
                 return true;
             }
 
-            var isReserved = isForAnswer ? memory.TryTakeForAnswer(bytes - Bytes) : memory.TryTake(bytes - Bytes);
+            var isReserved = isForWatch ? memory.TryTakeForWatch(bytes - Bytes) : memory.TryTake(bytes - Bytes);
             if (isReserved)
             {
                 Bytes = bytes;

@@ -62,6 +62,9 @@ public sealed record MemoryBudget(long HeapBytes)
     /// <summary>Why a node with an exhausted heap stops, and what to do.</summary>
     internal string Exhausted => $"The node has run out of memory, and stops. Its data on the disk is safe. {AdviceToGrow}";
 
+    /// <summary>The default limits on watches, for a limit on open files.</summary>
+    public WatchLimits Watches(long maxOpenFiles) => WatchLimits.For(HeapBytes, DataBytes, maxOpenFiles);
+
     /// <summary>The limits of one loop's inbox.</summary>
     internal LoopLimits Loop
     {

@@ -76,6 +76,12 @@ public sealed class RequestMemory(long maxBytes, TimeProvider? clock = null)
     /// <summary>Reserves bytes for an answer that can no longer be refused. If that fails, its client must be disconnected.</summary>
     public bool TryTakeForAnswer(long bytes) => TryTake(bytes, maxBytes, StalledForDisconnect);
 
+    /// <summary>
+    /// Like <see cref="TryTakeForAnswer"/>, but leaves a quarter of the memory to requests. Thousands of watches may stall at the same
+    /// moment, and must not get writes refused.
+    /// </summary>
+    public bool TryTakeForWatch(long bytes) => TryTake(bytes, maxBytes / 4 * 3, StalledForDisconnect);
+
     /// <summary>Reserves bytes even beyond the limit, for an answer whose memory was promised before its request ran.</summary>
     public void Take(long bytes) => Interlocked.Add(ref _held, bytes);
 

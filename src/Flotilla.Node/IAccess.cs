@@ -30,6 +30,9 @@ public interface IAccess
     /// <summary>The nodes that do not answer this process, which may be why it does not know the document.</summary>
     IReadOnlyList<Raft.NodeId> Silent => [];
 
+    /// <summary>Whether a node is a member of some shard, as far as this process knows.</summary>
+    bool IsMember(string node) => false;
+
     /// <summary>
     /// Replaces pages of the document if its version is still <paramref name="version"/>. Otherwise the answer is
     /// <see cref="Wire.Peers.ChangeCode.Refused"/>, and nothing was changed.

@@ -86,6 +86,7 @@ internal sealed class ShellCore
         var survey = SurveyOf(network, node);
         transport.IsForgotten = survey.IsForgotten;
         Clock = node?.Replicas.Clock ?? new ClusterClock(cluster.Self, transport);
+        transport.IsOnlyRemoved = connection => Revocations.IsOnlyRemoved(Access!, connection);
         Status = new ClusterStatusSource(cluster, transport, survey)
         {
             IsRouter = node is null,

@@ -170,6 +170,9 @@ public static class FormatLevel
     /// <summary>From this level on, a recovery or a renewal of versions raises the epochs of the shard's slots to the time.</summary>
     public const int RenewedSlots = 11;
 
+    /// <summary>From this level on, all processes refuse the certificates of a removed node, and adding the node ends that.</summary>
+    public const int RemovalEndsAccess = 11;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
     public const int Newest = 11;
 

@@ -9,7 +9,7 @@ namespace Flotilla.Server;
 
 /// <summary>
 /// Answers nodes that join. When access control is on, a new node gets no replicas until an operator adds it, or until it shows a token
-/// of a user with the <c>operate</c> permission.
+/// of a user with the <c>operate</c> permission. A removed node can't even join before then.
 /// </summary>
 internal static class JoinRules
 {
@@ -20,7 +20,8 @@ internal static class JoinRules
         NodeShell shell, JoinRequest request, RpcCall call, Served served)
     {
         var authorizer = served.Authorizer;
-        var identity = call.Security.Identity;
+        var isRemoved = Revocations.IsOnlyRemoved(shell.Access, call.Security);
+        var identity = isRemoved ? call.Security.Certificate?.Identity : call.Security.Identity;
         var auditedAction = $"join of node {request.NodeId}";
         if (call.Security.IsTls && identity != new Identity(IdentityKind.Node, request.NodeId))
         {
@@ -47,6 +48,13 @@ internal static class JoinRules
             {
                 return KvStatus.Of(Problems.NoQuorum, admitted.Detail ?? "The node could not be admitted now.");
             }
+        }
+
+        if (call.Security.Refusal is { } why)
+        {
+            var reason = $"The certificate is refused: {why}.";
+            authorizer?.NoteRefusal(identity?.ToString() ?? "nobody", call.PeerAddress, auditedAction, reason);
+            return KvStatus.Of(Problems.Forbidden, reason);
         }
 
         var reply = shell.Join(request);

@@ -1,5 +1,6 @@
 using Flotilla.Machines.Connections;
 using Flotilla.Node;
+using Flotilla.Node.Access;
 using Flotilla.Node.Operations.Joining;
 using Flotilla.Server.Grpc;
 using Flotilla.Wire.Peers;
@@ -108,8 +109,16 @@ internal sealed class NodeRpcServices(
         $"Node {options.NodeId} belongs to no cluster yet. "
             + (options.Enters ? listeners.HowToAdd : "Its /readyz says what it waits for."));
 
-    private RpcStatus? RefusalOfConnection(string path, ConnectionSecurity connection) =>
-        PeerRules.Refusal(path, connection, options.Credentials) is { } refusal ? Audited(refusal, path, connection) : null;
+    private RpcStatus? RefusalOfConnection(string path, ConnectionSecurity connection)
+    {
+        // A removed node may return with a join token, which JoinRules checks.
+        if (path == JoinCodec.Path && startup.Shell is { } shell && Revocations.IsOnlyRemoved(shell.Access, connection))
+        {
+            return null;
+        }
+
+        return PeerRules.Refusal(path, connection, options.Credentials) is { } refusal ? Audited(refusal, path, connection) : null;
+    }
 
     /// <summary>Writes the status into the audit log, if it refuses the other process.</summary>
     private RpcStatus Audited(RpcStatus status, string path, ConnectionSecurity connection)

@@ -62,8 +62,8 @@ internal sealed class RemoveNodeCommand : CliCommand
         if (hasLeftCluster && Readers.IsHttps(invocation.WrittenAnywhere(CommonFlags.Endpoint)))
         {
             await invocation.Shell.Err.WriteLineAsync(
-                $"The certificate of {node} stays valid, and can read and change everything until it expires. "
-                    + $"If others may get the machine or its key: flotilla remove-node {node} --revoke");
+                $"With --auth on and no unfinished upgrade, the certificate of {node} is now refused until you add the node again. "
+                    + $"If others may get its key, revoke it for good: flotilla remove-node {node} --revoke");
         }
 
         return exit;

@@ -25,6 +25,9 @@ public sealed class ConnectionSecurity(Credentials? credentials = null, DateTime
         init => _certifiedIdentity = value;
     }
 
+    /// <summary>The identity in the peer's certificate and its time of issue, even if it is revoked; null without a certificate.</summary>
+    public (Identity Identity, DateTimeOffset IssuedAt)? Certificate => _certifiedIdentity is { } identity ? (identity, made) : null;
+
     /// <summary>Whether the peer has presented this process's own certificate, or a newer one for the same identity.</summary>
     public bool IsOwn
     {

@@ -24,6 +24,11 @@ internal sealed record AccessDocument
     /// </summary>
     public IReadOnlyDictionary<string, long>? Revoked { get; init; }
 
+    /// <summary>
+    /// For each node that an operator has removed and not added again, the time of the removal, in milliseconds since the Unix epoch.
+    /// </summary>
+    public IReadOnlyDictionary<string, long>? Removed { get; init; }
+
     /// <summary>Only in page 0: the last completed backup. It is kept here because every process knows this document.</summary>
     public StoredBackup? LastBackup { get; init; }
 

@@ -60,14 +60,31 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
         RemoveFrom(0, name);
     }
 
-    /// <summary>Lets a node get replicas.</summary>
+    /// <summary>Lets a node get replicas. If the node was removed, its certificates are accepted again, unless they are revoked.</summary>
     public void Admit(string node)
     {
+        var page = PageFor(node);
         if (!rules.Admits(node))
         {
-            var page = PageFor(node);
             this[page] = this[page] with { Nodes = [.. this[page].Nodes, node] };
         }
+
+        if (this[page].Removed is { } removed && removed.ContainsKey(node))
+        {
+            this[page] = this[page] with { Removed = removed.Where(other => other.Key != node).ToDictionary(StringComparer.Ordinal) };
+        }
+    }
+
+    /// <summary>Records that a node is removed at a time, in milliseconds since 1970.</summary>
+    public void NoteRemoval(string node, long atMs)
+    {
+        var page = PageFor(node);
+        var removed = new Dictionary<string, long>(this[page].Removed ?? FrozenDictionary<string, long>.Empty, StringComparer.Ordinal)
+        {
+            [node] = atMs,
+        };
+        this[page] = this[page] with { Removed = removed };
+        _checksCapacity = false; // A removed node must not keep its access for lack of space.
     }
 
     /// <summary>Revokes the certificates of an identity that were issued up to a given time.</summary>

@@ -89,6 +89,12 @@ internal sealed class AccessRules
         _pages[AccessPages.NumberFor(node)].Document.Nodes.Contains(node, StringComparer.Ordinal)
             || _pages[0].Document.Nodes.Contains(node, StringComparer.Ordinal);
 
+    /// <summary>When an operator has removed a node; null if that never happened, or if the node was admitted again since.</summary>
+    public DateTimeOffset? RemovedAt(string node) =>
+        _pages[AccessPages.NumberFor(node)].Document.Removed is { } removed && removed.TryGetValue(node, out var atMs)
+            ? DateTimeOffset.FromUnixTimeMilliseconds(atMs)
+            : null;
+
     /// <summary>
     /// The time up to which the certificates of an identity are revoked, by their time of issue; null if none is revoked.
     /// </summary>

@@ -17,6 +17,10 @@ internal static class Admissions
         || cluster.Table.Shards.Any(route => route.Members.Contains(node))
         || AccessRules.Of(cluster.Access.State).Admits(node.Value);
 
+    /// <summary>Whether an operator has removed a node, or has begun to, and the node was not admitted again since.</summary>
+    public static bool HasRemovalOf(this ClusterState cluster, NodeId node) =>
+        AccessRules.Of(cluster.Access.State).RemovedAt(node.Value) is not null;
+
     /// <summary>Whether an operator has paused healing and balancing. The flag is stored in the access document, with the users.</summary>
     public static bool IsPlacementPaused(this ClusterState cluster) => AccessRules.Of(cluster.Access.State).IsPlacementPaused;
 

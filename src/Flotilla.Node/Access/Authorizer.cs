@@ -74,7 +74,8 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
     /// <summary>Whether the users are unchanged, the token is the same (or again absent), and the token has not expired.</summary>
     private bool IsStillValid(Caller last, AccessState state, ReadOnlyMemory<char>? token)
     {
-        if (!ReferenceEquals(last.Rules.State, state))
+        // A node that is being removed loses its access when it leaves its last shard, which does not change the users.
+        if (!ReferenceEquals(last.Rules.State, state) || (last.IsProcess && last.Security.Identity is null))
         {
             return false;
         }

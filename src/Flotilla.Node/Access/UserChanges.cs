@@ -155,10 +155,17 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
         }),
         null);
 
-    /// <summary>Lets a node get replicas although no operator has added it: it has shown a join token.</summary>
+    /// <summary>Lets a node get replicas, and ends an earlier removal: an operator has added it, or it has shown a join token.</summary>
     public Task<ChangeAnswer> AdmitAsync(string node, TimeSpan timeout) => ReplaceAsync(timeout, edit =>
     {
         edit.Admit(node);
+        return null;
+    });
+
+    /// <summary>Refuses the present certificates of a node once it is in no shard, until <see cref="AdmitAsync"/>.</summary>
+    public Task<ChangeAnswer> NoteRemovalAsync(string node, TimeSpan timeout) => ReplaceAsync(timeout, edit =>
+    {
+        edit.NoteRemoval(node, Now.ToUnixTimeMilliseconds());
         return null;
     });
 

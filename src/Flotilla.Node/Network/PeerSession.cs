@@ -1,3 +1,4 @@
+using Flotilla.Machines.Connections;
 using Flotilla.Machines.Sockets;
 using Flotilla.Raft;
 using Flotilla.Topology;
@@ -65,8 +66,11 @@ internal sealed partial class PeerSession : IPublicationStream
     /// <summary>This stream and its <see cref="LoopStreams"/>.</summary>
     public IEnumerable<PeerSession> AllStreams => LoopStreams.Prepend(this);
 
-    /// <summary>The other side's certificate was revoked since the stream began.</summary>
-    public bool IsRevoked => _stream.Security is { IsTls: true, Identity: null };
+    /// <summary>How the stream is secured. The other side's certificate may have been refused since the stream began.</summary>
+    public ConnectionSecurity Security => _stream.Security;
+
+    /// <summary>When <see cref="StreamMonitor"/> first saw that the other side's certificate is refused; null while it is not.</summary>
+    public Instant? RefusedAt { get; set; }
 
     /// <summary>Completes when the stream was closed or has ended.</summary>
     public Task Ended => _ended.Task;

@@ -1,4 +1,5 @@
 using Flotilla.Contracts.Security;
+using Flotilla.Machines.Connections;
 using Flotilla.Raft;
 using Flotilla.Registers;
 using Flotilla.Shards.Hosting.Epochs;
@@ -46,6 +47,9 @@ internal sealed class PeerTransport : IAsyncDisposable
 
     /// <inheritdoc cref="Dialler.IsForgotten"/>
     public Func<NodeId, bool> IsForgotten { get => _dialler.IsForgotten; set => _dialler.IsForgotten = value; }
+
+    /// <inheritdoc cref="StreamMonitor.IsOnlyRemoved"/>
+    public Func<ConnectionSecurity, bool> IsOnlyRemoved { get => _monitor.IsOnlyRemoved; set => _monitor.IsOnlyRemoved = value; }
 
     /// <inheritdoc cref="Dialler.Refusal"/>
     public string? Refusal => _dialler.Refusal;

@@ -1,3 +1,4 @@
+using Flotilla.Machines.Connections;
 using Flotilla.Raft;
 
 namespace Flotilla.Node.Network;
@@ -17,6 +18,9 @@ internal sealed class StreamMonitor : IAsyncDisposable
     /// <summary>One of several streams to a peer is pinged after this many milliseconds of silence.</summary>
     private const int ProbeAfterMs = 1000;
 
+    /// <summary>A removed node keeps its open streams for this long, to finish its clients' requests and to delete its replicas.</summary>
+    private const int RemovalGraceMs = 30_000;
+
     private readonly TransportContext _context;
     private readonly PeriodicCheck _streams;
     private readonly PeriodicCheck _certificates;
@@ -32,6 +36,9 @@ internal sealed class StreamMonitor : IAsyncDisposable
         _streams = new PeriodicCheck("the check of the connections to other nodes", CheckStreams);
         _certificates = new PeriodicCheck("the check for new certificates", RenewCertificates);
     }
+
+    /// <inheritdoc cref="Access.Revocations.IsOnlyRemoved"/>
+    public Func<ConnectionSecurity, bool> IsOnlyRemoved { get; set; } = static _ => false;
 
     /// <summary>Starts the checks.</summary>
     public void Start(Obstacles obstacles, Action<Exception>? fatal)
@@ -60,6 +67,13 @@ internal sealed class StreamMonitor : IAsyncDisposable
         }
     }
 
+    private bool HasLostAccess(PeerSession session, Instant now)
+    {
+        var isRefused = session.Security is { IsTls: true, Identity: null };
+        session.RefusedAt = isRefused ? session.RefusedAt ?? now : null;
+        return session.RefusedAt is { } since && (now.MsSince(since) >= RemovalGraceMs || !IsOnlyRemoved(session.Security));
+    }
+
     /// <summary>Checks the streams. Returns the milliseconds until the next check.</summary>
     private double CheckStreams()
     {
@@ -80,7 +94,7 @@ internal sealed class StreamMonitor : IAsyncDisposable
             }
 
             hasWaitingRequests |= HasForwards(link);
-            if (_context.Options.IsPartitioned() || session.IsRevoked || _context.Guard.IsOtherBootstrap(session.Remote))
+            if (_context.Options.IsPartitioned() || HasLostAccess(session, now) || _context.Guard.IsOtherBootstrap(session.Remote))
             {
                 session.Close();
             }

@@ -1,4 +1,5 @@
 using Flotilla.Contracts;
+using Flotilla.Node.Access;
 using Flotilla.Node.Operations.Joining;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Primitives;
@@ -20,8 +21,14 @@ internal record AddMember(NodeId Node, string? Address) : AdminRequest
     /// <inheritdoc/>
     public override async Task<AdminReply> HandleAsync(AdminContext context)
     {
-        // The node is contacted before the request goes to the loop, because the loop must not wait.
+        // The sender ends an earlier removal first. Until this process has heard of that, it would refuse the node's certificate.
         var cluster = context.Cluster;
+        if (cluster.HasRemovalOf(Node))
+        {
+            return new AdminReply(ChangeCode.UnderWay, $"{Node} was removed, and is being admitted again");
+        }
+
+        // The node is contacted before the request goes to the loop, because the loop must not wait.
         var process = context.Services.Transport.LivingProcess(Node);
         InvitationResult? invitation = null;
         var address = Address ?? cluster.Nodes.GetValueOrDefault(Node).Rpc;

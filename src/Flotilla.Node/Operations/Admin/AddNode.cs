@@ -24,6 +24,12 @@ internal sealed class AddNode(ClusterState cluster, ShardFanOut shards, FleetSur
             return new ChangeAnswer(ChangeCode.Unknown, [], $"No node {node} is known: give its RPC address.");
         }
 
+        // The certificates of a removed node must be accepted again before any shard can reach that node.
+        if (cluster.HasRemovalOf(node) && await document.AdmitAsync(node.Value, AdmissionTimeout) is { Code: not ChangeCode.Done } failure)
+        {
+            return failure;
+        }
+
         if (choice.Only is not null || cluster.Level < FormatLevel.Placement)
         {
             return await shards.FollowAsync(choice, timeout, new AddMember(node, address?.ToString()));

@@ -44,6 +44,9 @@ internal sealed class ClusterAccess(ClusterState cluster, AdminClient client)
     }
 
     /// <inheritdoc/>
+    public bool IsMember(string node) => cluster.Table.Shards.Any(route => route.Members.Contains(new NodeId(node)));
+
+    /// <inheritdoc/>
     public void MeasureAge() => _ageIsWanted.TrySetResult();
 
     /// <inheritdoc/>

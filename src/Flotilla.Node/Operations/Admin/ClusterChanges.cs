@@ -45,7 +45,7 @@ internal sealed class ClusterChanges : IClusterChanges
         _document = new UserChanges(access);
         _preview = new RemovalPreview(cluster, status.Survey, status.IsRouter);
         _addNode = new AddNode(cluster, _shards, status.Survey, _document);
-        _removeNode = new RemoveNode(cluster, _client, _shards, _preview);
+        _removeNode = new RemoveNode(cluster, _client, _shards, _preview, _document);
         _addShard = new AddShard(cluster, transport, calls, comparisons, status.Survey, adoption);
         _recoverShard = new RecoverShard(cluster, transport, calls);
     }

@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using Flotilla.Node.Access;
 using Flotilla.Node.Cluster;
 using Flotilla.Primitives;
 using Flotilla.Raft;
@@ -12,8 +13,10 @@ namespace Flotilla.Node.Operations.Admin;
 /// learn soon that the node is leaving. Until the node has left all shards, one that lacks a replica may add it again. So the removal is
 /// done only after a round that finds nothing to remove.
 /// </remarks>
-internal sealed class RemoveNode(ClusterState cluster, AdminClient client, ShardFanOut shards, RemovalPreview preview)
+internal sealed class RemoveNode(ClusterState cluster, AdminClient client, ShardFanOut shards, RemovalPreview preview, UserChanges document)
 {
+    private static readonly TimeSpan DocumentTimeout = TimeSpan.FromSeconds(3);
+
     /// <inheritdoc cref="IClusterChanges.RemoveNodeAsync"/>
     public async Task<ChangeAnswer> RunAsync(NodeId node, ShardChoice choice, TimeSpan timeout, Incarnation directory, bool atOnce)
     {
@@ -32,7 +35,38 @@ internal sealed class RemoveNode(ClusterState cluster, AdminClient client, Shard
             answer = await shards.FollowAsync(ShardChoice.All, timeout, request with { Directory = cluster.DirectoryOf(node) });
         }
 
+        // A removal at once either revokes the certificates for good, or comes from a rolled-back node that is about to join again.
+        if (isFromWholeCluster && !atOnce && cluster.ChecksPermissions && cluster.Level >= FormatLevel.RemovalEndsAccess)
+        {
+            answer = await EndAccessAsync(node, answer);
+        }
+
         return answer with { Warnings = warnings };
+    }
+
+    /// <summary>
+    /// Makes all processes refuse the node's certificates once it is in no shard. A removal that is under way is recorded too, because the
+    /// shards finish it even if the operator stops waiting.
+    /// </summary>
+    private async Task<ChangeAnswer> EndAccessAsync(NodeId node, ChangeAnswer removal)
+    {
+        var needsRecord = removal.Code == ChangeCode.Done || (removal.Code == ChangeCode.UnderWay && !cluster.HasRemovalOf(node));
+        if (!needsRecord)
+        {
+            return removal;
+        }
+
+        var recorded = await document.NoteRemovalAsync(node.Value, DocumentTimeout);
+        if (recorded.Code == ChangeCode.Done || removal.Code == ChangeCode.UnderWay)
+        {
+            return removal;
+        }
+
+        return recorded with
+        {
+            Shards = removal.Shards,
+            Detail = $"{node} has left all shards, but its certificates may still be accepted: {recorded.Detail} Repeat the command.",
+        };
     }
 
     /// <summary>Placement gives replicas to every node with a zone that no shard has recorded as removed.</summary>

@@ -105,7 +105,7 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
             // may use a quarter of the log's reserve.
             var space = BoundedFreeBytes + _compactingBytes - _unwrittenBytes - (reserve / 4 * 3);
 
-            // The replica shares that space with the smaller of two reserves: the size of all records, or a compaction and the largest copy.
+            // The replica shares that space with the smaller of two reserves: all records, or a compaction and the largest copy.
             var besideAllRecords = (space - RecordBytes - _unwrittenBytes) / 2;
             var spaceBesideCompaction = space - IRecordDisk.CompactionBytes;
             var besideLargestCopy = Math.Min(spaceBesideCompaction - CopyBytes, spaceBesideCompaction / 2);

@@ -21,9 +21,9 @@ architecture=$(ssh "$machine" dpkg --print-architecture) ||
 package=$(compgen -G "artifacts/release/flotilla_*_$architecture.deb") ||
     { echo "install.sh: there is no package for $address. Build it with: scripts/release.sh $architecture" >&2; exit 1; }
 
-settings=$(sed "s/NAME/$name/; s/ADDRESS/$address/" deploy/flotilla.env)
+settings=$(deploy/settings.sh "$name" "$address")
 if [ -n "$join" ]; then
-    settings=$(grep -v INITIAL_CLUSTER <<< "$settings")$'\n'FLOTILLA_JOIN=$join
+    settings=$(grep -v '^[#[:space:]]*FLOTILLA_INITIAL_CLUSTER' <<< "$settings")$'\n'FLOTILLA_JOIN=$join
 fi
 
 before=$(ssh "$machine" 'cat /etc/flotilla.env 2> /dev/null || true' < /dev/null)
@@ -38,6 +38,15 @@ port=$(sed -n 's/^FLOTILLA_RPC=.*://p' <<< "$before")
 if grep -q ^FLOTILLA_NODE_ID= <<< "$before" && [ -n "$port" ] && ! grep -q "^FLOTILLA_RPC=.*:$port$" <<< "$settings"; then
     echo "install.sh: $name keeps its RPC port $port. To change that, first edit /etc/flotilla.env on $address." >&2
     settings=$(sed -E "s/^(FLOTILLA_RPC=.*:).*/\1$port/" <<< "$settings")
+fi
+
+# Release 1.10.0 also replaced NAME and ADDRESS inside longer words, as in /mnt/SSD_NAME. Such a node must still find its data.
+template=$(grep ^FLOTILLA_DATA_DIR= deploy/flotilla.env || true)
+if data_dir=$(grep ^FLOTILLA_DATA_DIR= <<< "$before"); then
+    as_before=${template/NAME/$name}
+    if [ "$data_dir" = "${as_before/ADDRESS/$address}" ] && ! grep -qxF "$data_dir" <<< "$settings"; then
+        settings=$(grep -v ^FLOTILLA_DATA_DIR= <<< "$settings")$'\n'$data_dir
+    fi
 fi
 
 http_address() { echo "$address:$(sed -n 's/^FLOTILLA_HTTP=.*://p' <<< "$1" | grep . || echo 8001)"; }

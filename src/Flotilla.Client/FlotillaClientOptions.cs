@@ -48,6 +48,12 @@ public sealed record FlotillaClientOptions
     public bool ExactlyOnce { get; init; } = true;
 
     /// <summary>
+    /// Whether the client writes as fast as the cluster allows, and so may reach a shard's limit for idempotency keys. Its keys then
+    /// expire sooner, and are marked so that the shards keep some capacity for other clients.
+    /// </summary>
+    internal bool IsBulk { get; init; }
+
+    /// <summary>
     /// Gets the timeout of a single write attempt, after which the outcome of that attempt is unknown. The default is 6 seconds, slightly
     /// more than a node's own timeout, so that the node's definite response can still arrive. With <see cref="ExactlyOnce"/>, an attempt
     /// takes at most 60 % of <see cref="Timeout"/>, which leaves time for a retry.

@@ -20,9 +20,15 @@ internal sealed class WriteKeys
 {
     private const string LogKeyPrefix = "flotilla:log:";
 
+    // Keys with this mark may fill only a part of a shard's table (docs/clients/retries.md).
+    private const string BulkMark = "flotilla-bulk:";
+
     // A key expires at its call's deadline plus this tolerance, by the shard's clock (the log time), which the client can only estimate.
     // If the estimate is too far off, the shard refuses the key and reports its time. An attempt with an expired key is never executed.
     private static readonly TimeSpan LogTimeTolerance = TimeSpan.FromSeconds(10);
+
+    // The lifetime of its keys limits the rate of a bulk client. Such a client follows the shards' time, so it needs less tolerance.
+    private static readonly TimeSpan BulkTolerance = TimeSpan.FromSeconds(2);
 
     // Shards keep keys for an hour at most. A write that is in doubt for longer than this stays in doubt.
     private static readonly TimeSpan LongestValidity = TimeSpan.FromMinutes(50);
@@ -42,10 +48,11 @@ internal sealed class WriteKeys
     /// <param name="utcMs">The wall clock, in milliseconds since the Unix epoch; null for that of the options.</param>
     public WriteKeys(FlotillaClientOptions options, string? prefix = null, Func<long>? utcMs = null)
     {
-        _prefix = prefix ?? Base64Url.EncodeToString(RandomNumberGenerator.GetBytes(9));
+        _prefix = (options.IsBulk ? BulkMark : "") + (prefix ?? Base64Url.EncodeToString(RandomNumberGenerator.GetBytes(9)));
         _utcMs = utcMs ?? options.TimeProvider.UtcMs;
         _isEnabled = options.ExactlyOnce;
-        _validFor = (options.Timeout < LongestValidity ? options.Timeout : LongestValidity) + LogTimeTolerance;
+        var tolerance = options.IsBulk ? BulkTolerance : LogTimeTolerance;
+        _validFor = (options.Timeout < LongestValidity ? options.Timeout : LongestValidity) + tolerance;
         var lifeSeconds = (long)Math.Ceiling((_validFor + LogTimeTolerance).TotalSeconds);
         _parameters = string.Create(CultureInfo.InvariantCulture, $";life={lifeSeconds};until=");
     }

@@ -206,6 +206,19 @@ public sealed class ReplicaSessionTests
     }
 
     [Fact]
+    public void A_bulk_import_leaves_a_quarter_of_the_table_of_keys_to_other_clients()
+    {
+        var fleet = Fleet.Led(3, new ReplicaOptions { IdempotencyKeys = new KeyTerms(60_000, 40 * 64) });
+        int Accepted(string name) => Enumerable.Range(0, 40)
+            .Select(i => fleet.Result(fleet.Execute(fleet.Leader, Command.Put(B("a"), B("1")).Under($"{name}{i}"))))
+            .Count(static result => result.Code == ResultCode.Ok);
+
+        // Each new key is admitted only if a wide result would fit too, so the last place stays free.
+        Assert.Equal(29, Accepted("flotilla-bulk:x/"));
+        Assert.Equal(10, Accepted("other"));
+    }
+
+    [Fact]
     public void What_breaks_the_rules_of_sessions_is_refused_before_the_log()
     {
         var fleet = Fleet.Led(1);

@@ -52,11 +52,18 @@ internal static class RequestRules
     private static Command WithLifetimeLimits(in Command command, ReplicaOptions options) => command.WriteIdentity switch
     {
         WriteIdentity.Opening => command with { WriteIdentity = new WriteIdentity.Opening(options.Sessions) },
-        WriteIdentity.ByKey { Terms.LifeMs: > 0 } byKey when byKey.Terms.LifeMs < options.IdempotencyKeys.LifeMs =>
-            command with { WriteIdentity = byKey with { Terms = options.IdempotencyKeys with { LifeMs = byKey.Terms.LifeMs } } },
-        WriteIdentity.ByKey byKey => command with { WriteIdentity = byKey with { Terms = options.IdempotencyKeys } },
+        WriteIdentity.ByKey byKey => command with { WriteIdentity = byKey with { Terms = TermsFor(byKey, options.IdempotencyKeys) } },
         _ => command,
     };
+
+    private static KeyTerms TermsFor(WriteIdentity.ByKey write, KeyTerms limits)
+    {
+        var lifeMs = write.Terms.LifeMs > 0 ? Math.Min(write.Terms.LifeMs, limits.LifeMs) : limits.LifeMs;
+
+        // A bulk import can fill the table of keys within seconds. It must leave a quarter free, or the writes of all other clients fail.
+        var isBulk = write.Key.Span.IndexOf("flotilla-bulk:"u8) >= 0;
+        return new KeyTerms(lifeMs, isBulk ? limits.MaxBytes - (limits.MaxBytes / 4) : limits.MaxBytes);
+    }
 
     private static bool IsOversizedBatch(in Command command) => command.Kind switch
     {

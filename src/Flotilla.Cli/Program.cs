@@ -75,6 +75,7 @@ return await Application.RunAsync(args, new Shell
     Err = stderr,
     Env = new Variables(Environment.GetEnvironmentVariables().Cast<DictionaryEntry>()
         .Select(static variable => KeyValuePair.Create((string)variable.Key, (string?)variable.Value ?? ""))),
+    InIsTerminal = !Console.IsInputRedirected,
     OutIsTerminal = !Console.IsOutputRedirected,
     ErrIsTerminal = !Console.IsErrorRedirected,
     Width = Console.IsOutputRedirected || Console.WindowWidth < 40 ? 80 : Console.WindowWidth,

@@ -32,6 +32,9 @@ internal sealed class Shell
     /// <summary>The settings in environment variables.</summary>
     public required Variables Env { get; init; }
 
+    /// <summary>True if standard input is a terminal, so that somebody can answer a question.</summary>
+    public bool InIsTerminal { get; init; }
+
     /// <summary>True if standard output is a terminal, so that tables and live views make sense.</summary>
     public bool OutIsTerminal { get; init; }
 

@@ -61,13 +61,13 @@ public sealed partial class FlotillaClient
 
     /// <summary>Deletes all records whose keys start with the prefix, one page at a time. The operation is not atomic: a record that is
     /// written concurrently can survive, and after a failure some records may already be deleted. Call the method again to
-    /// finish.</summary>
+    /// finish. The audit log records the call.</summary>
     /// <exception cref="ArgumentException">The prefix is empty.</exception>
     public async ValueTask<DeletePrefixResult> DeletePrefixAsync(ReadOnlyMemory<byte> prefix, CancellationToken cancel = default)
     {
         ThrowIfEmpty(prefix);
         var deleted = 0L;
-        await foreach (var page in ScanAsync(prefix, cancel: cancel))
+        await foreach (var page in ListPagesAsync(prefix, pageSize: 1000, isForDeletion: true, cancel))
         {
             if (page.Document is null)
             {

@@ -129,8 +129,12 @@ public sealed partial class FlotillaClient : IDisposable
     /// <param name="limit">The maximum number of records in the page, from 1 to 10,000.</param>
     /// <param name="cursor">The cursor of the previous page; null for the first page.</param>
     /// <param name="cancel">Cancels the call.</param>
-    public async ValueTask<DocumentResult<ListResponse>> ListAsync(
-        ReadOnlyMemory<byte> prefix, int limit, string? cursor = null, CancellationToken cancel = default)
+    public ValueTask<DocumentResult<ListResponse>> ListAsync(
+        ReadOnlyMemory<byte> prefix, int limit, string? cursor = null, CancellationToken cancel = default) =>
+        ListPageAsync(prefix, limit, cursor, isForDeletion: false, cancel);
+
+    private async ValueTask<DocumentResult<ListResponse>> ListPageAsync(
+        ReadOnlyMemory<byte> prefix, int limit, string? cursor, bool isForDeletion, CancellationToken cancel)
     {
         var path = $"/kv?prefix={KvRequest.EscapeQuery(prefix.Span)}&limit={limit}";
         var request = new KvRequest
@@ -139,6 +143,7 @@ public sealed partial class FlotillaClient : IDisposable
             Path = cursor is null ? path : $"{path}&cursor={Uri.EscapeDataString(cursor)}",
             Slots = [KeySlot.Of(prefix.Span)],
             NeedsAllShards = KeySlot.TagOf(prefix.Span).IsEmpty,
+            BeginsDeletion = isForDeletion && cursor is null,
         };
         var page = await DocumentAsync(request, DocumentsJson.Default.ListResponse, cancel);
         return page.Document is { Items: null }
@@ -168,13 +173,17 @@ public sealed partial class FlotillaClient : IDisposable
 
     /// <summary>Reads all records whose keys start with the prefix, as pages in key order. Stops after returning a page that
     /// failed.</summary>
-    public async IAsyncEnumerable<DocumentResult<ListResponse>> ScanAsync(
-        ReadOnlyMemory<byte> prefix, int pageSize = 1000, [EnumeratorCancellation] CancellationToken cancel = default)
+    public IAsyncEnumerable<DocumentResult<ListResponse>> ScanAsync(
+        ReadOnlyMemory<byte> prefix, int pageSize = 1000, CancellationToken cancel = default) =>
+        ListPagesAsync(prefix, pageSize, isForDeletion: false, cancel);
+
+    private async IAsyncEnumerable<DocumentResult<ListResponse>> ListPagesAsync(
+        ReadOnlyMemory<byte> prefix, int pageSize, bool isForDeletion, [EnumeratorCancellation] CancellationToken cancel)
     {
         string? cursor = null;
         do
         {
-            var page = await ListAsync(prefix, pageSize, cursor, cancel);
+            var page = await ListPageAsync(prefix, pageSize, cursor, isForDeletion, cancel);
             yield return page;
             cursor = page.Document?.Cursor;
         }

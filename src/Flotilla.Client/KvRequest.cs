@@ -3,6 +3,7 @@ using System.Buffers.Text;
 using System.Globalization;
 using System.Text;
 using Flotilla.Contracts;
+using Flotilla.Contracts.Http;
 
 namespace Flotilla.Client;
 
@@ -26,6 +27,9 @@ internal sealed record KvRequest
 
     /// <summary>The request is a listing whose prefix has no hash tag.</summary>
     public bool NeedsAllShards { get; init; }
+
+    /// <summary>The request is the listing with which the deletion of a prefix begins. See <see cref="ListPurpose"/>.</summary>
+    public bool BeginsDeletion { get; init; }
 
     /// <summary>The request carries commands that do not depend on each other.</summary>
     public bool IsBatch { get; init; }
@@ -168,6 +172,11 @@ internal sealed record KvRequest
         if (RawAnswer)
         {
             WriteAscii(to, "\r\nAccept: application/octet-stream");
+        }
+
+        if (BeginsDeletion)
+        {
+            WriteAscii(to, $"\r\n{ListPurpose.Header}: {ListPurpose.Delete}");
         }
 
         if (IfMatch is not null)

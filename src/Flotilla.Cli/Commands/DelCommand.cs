@@ -13,6 +13,11 @@ internal sealed class DelCommand : CliCommand
     private static readonly Flag<string> IfVersion = new(
         "--if-version", "VERSION", "Delete the record only if it has this version", Readers.SomeText);
     private static readonly Toggle Prefix = new("--prefix", "Delete all records whose keys begin with KEY") { IsOnlyTyped = true };
+    private static readonly Toggle DryRun = new("--dry-run", "With --prefix: count the records and show the first keys, but delete nothing")
+    {
+        IsOnlyTyped = true,
+    };
+    private static readonly Toggle Yes = new("--yes", "With --prefix: do not ask for confirmation on a terminal");
 
     private readonly Argument<string> _key = new("KEY") { Description = "The key" };
 
@@ -22,10 +27,11 @@ internal sealed class DelCommand : CliCommand
             "Deletes a record, or all records with a key prefix. The exit code is 3 if a single record does not exist.",
             "flotilla del hello", "deletes the record",
             "flotilla del hello --if-version 1.0.42.0", "deletes the record only if it has not changed",
-            "flotilla del --prefix cache/", "deletes the records page by page, and prints their number")
+            "flotilla del --prefix cache/ --dry-run", "shows what would be deleted",
+            "flotilla del --prefix cache/", "asks on a terminal, deletes the records, and prints their number")
     {
         Add(_key);
-        Use(IfVersion, Prefix);
+        Use(IfVersion, Prefix, DryRun, Yes);
         Use(CommonFlags.Client);
     }
 
@@ -38,9 +44,18 @@ internal sealed class DelCommand : CliCommand
         using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
         if (invocation.Get(Prefix))
         {
-            return version is null
-                ? await DeleteAllAsync(invocation, client, key)
-                : throw new UsageException("--if-version is for one record, and can't be combined with --prefix");
+            if (version is not null)
+            {
+                throw new UsageException("--if-version is for one record, and can't be combined with --prefix");
+            }
+
+            var deletion = new PrefixDeletion(invocation, client, key);
+            return await (invocation.Get(DryRun) ? deletion.DryRunAsync() : deletion.RunAsync(isConfirmed: invocation.Get(Yes)));
+        }
+
+        if (invocation.Get(DryRun))
+        {
+            throw new UsageException("--dry-run needs --prefix. To see a single record, use `flotilla get`");
         }
 
         var result = await client.DeleteAsync(Encoding.UTF8.GetBytes(key), version, invocation.Shell.Stop);
@@ -56,26 +71,6 @@ internal sealed class DelCommand : CliCommand
         }
 
         invocation.Shell.Out.WriteLine("OK");
-        return ExitCode.Done;
-    }
-
-    private static async Task<int> DeleteAllAsync(Invocation invocation, FlotillaClient client, string prefix)
-    {
-        var result = await client.DeletePrefixAsync(Encoding.UTF8.GetBytes(prefix), invocation.Shell.Stop);
-        if (result.Outcome != CallOutcome.Ok)
-        {
-            return CommonFlags.Explain(invocation, result.Outcome, result.Error);
-        }
-
-        if (CommonFlags.Json(invocation))
-        {
-            Json.WriteLine(invocation.Shell.Out, new DeletedPrefixDocument(prefix, result.Deleted));
-        }
-        else
-        {
-            invocation.Shell.Out.WriteLine($"deleted {result.Deleted}");
-        }
-
         return ExitCode.Done;
     }
 }

@@ -35,6 +35,9 @@ internal sealed record IncrementDocument(string Key, long Value);
 /// <summary>Result of deleting by prefix.</summary>
 internal sealed record DeletedPrefixDocument(string Prefix, long Deleted);
 
+/// <summary>Result of a dry run of deleting by prefix.</summary>
+internal sealed record PrefixDryRunDocument(string Prefix, long WouldDelete);
+
 /// <summary>Source-generated JSON of the command line's output.</summary>
 [JsonSerializable(typeof(PutResponse))]
 [JsonSerializable(typeof(RecordDocument))]
@@ -48,6 +51,7 @@ internal sealed record DeletedPrefixDocument(string Prefix, long Deleted);
 [JsonSerializable(typeof(DeleteResponse))]
 [JsonSerializable(typeof(IncrementDocument))]
 [JsonSerializable(typeof(DeletedPrefixDocument))]
+[JsonSerializable(typeof(PrefixDryRunDocument))]
 [JsonSerializable(typeof(ChangeDocument))]
 [JsonSerializable(typeof(ShardLifeDocument))]
 [JsonSerializable(typeof(ClusterOverview))]

@@ -237,6 +237,16 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
     public void Note(Caller? caller, string what, int status) =>
         audit.Write(caller?.ToString(), caller?.From, what, null, status is >= 200 and < 300 ? "done" : "failed", $"status {status}");
 
+    /// <summary>
+    /// Records in the audit log that the deletion of many records begins. The entry comes first, so that it exists even if the deletion is
+    /// interrupted. Each delete is checked for its permission later.
+    /// </summary>
+    /// <param name="caller">Who deletes the records.</param>
+    /// <param name="what">What was requested.</param>
+    /// <param name="prefix">What the keys of the records begin with.</param>
+    public void NoteDeletion(Caller? caller, string what, ReadOnlySpan<byte> prefix) =>
+        audit.Write(caller?.ToString(), caller?.From, what, prefix.ToArray(), "begun");
+
     /// <summary>Records in the audit log a request that was refused before it reached the authorizer.</summary>
     /// <param name="who">The identity in the certificate.</param>
     /// <param name="from">The client's address; null if unknown.</param>

@@ -1,4 +1,5 @@
 using System.Globalization;
+using Flotilla.Contracts.Http;
 using Flotilla.Node;
 using Flotilla.Shards.Requests;
 
@@ -75,6 +76,11 @@ internal sealed class ListRoute(IGateway gateway, RequestLimits limits)
         if (answer.Code != ResultCode.Ok)
         {
             return RecordAnswers.Failed(exchange, answer);
+        }
+
+        if (exchange.Headers[ListPurpose.Header] == ListPurpose.Delete)
+        {
+            exchange.Authorizer?.NoteDeletion(exchange.Caller, "delete prefix", request.Prefix.Span);
         }
 
         RecordAnswers.SetGuaranteeHeaders(exchange, Guarantees.Of(answer));

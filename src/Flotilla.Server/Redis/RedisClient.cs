@@ -160,6 +160,9 @@ internal sealed class RedisClient : IDisposable
     public void NoteRefusal(string what, string reason) =>
         Server.Options.Audit?.Refuse(State.Caller?.ToString(), State.Security.From, what, null, "refused", reason);
 
+    /// <summary>Writes to the audit log that the client begins to empty its database, or all databases.</summary>
+    public void NoteFlush(string command) => Served.Authorizer?.NoteDeletion(State.Caller, command, State.Prefix.Span);
+
     /// <summary>Closes the client's connection. Any thread may call this.</summary>
     public void Abort() => Stream.Abort();
 

@@ -37,6 +37,8 @@ public static class Terminal
             Err = TextWriter.Synchronized(stderr),
             Env = new Variables(env ?? []),
             Time = env?.Time ?? new ManualClock(Pauses.Skipped),
+            InIsTerminal = env?.IsTerminal == true,
+            ErrIsTerminal = env?.IsTerminal == true,
             Stop = stop,
         });
         return new CliResult(exit, Encoding.UTF8.GetString(stdout.ToArray()), stderr.ToString(), runner.Node, runner.Router);
@@ -93,6 +95,9 @@ public sealed class Env() : Dictionary<string, string>(StringComparer.Ordinal)
 {
     /// <summary>Null for a new clock that skips pauses, as simulated nodes allow.</summary>
     public TimeProvider? Time { get; private set; }
+
+    /// <summary>Whether standard input and standard error are a terminal.</summary>
+    public bool IsTerminal { get; set; }
 
     /// <summary>For real servers, which need real pauses.</summary>
     public static Env Real(string endpoints) =>

@@ -258,6 +258,19 @@ public sealed class AccessTests : IDisposable
         Assert.DoesNotContain("WRONG", text, StringComparison.Ordinal);
     }
 
+    [SimulatedFact]
+    public async Task The_audit_log_has_the_deletion_of_a_prefix_but_not_its_listing()
+    {
+        var token = await _access.AddAsync("ann", "write a/");
+        await using var door = await StartAsync();
+        await door.GetAsync("/kv?prefix=a/listed", Bearer(token));
+        await door.GetAsync("/kv?prefix=a/%0A", [.. Bearer(token), ("Flotilla-Purpose", "delete")]);
+        await Claim.WithinAsync(0.01, () => SimulatedAudit.Count > 0, "the line is written");
+        var line = JsonElement.Parse(Assert.Single(SimulatedAudit));
+        string Of(string name) => line.GetProperty(name).GetString()!;
+        Assert.Equal(("user:ann", "delete prefix", "a/\n", "begun"), (Of("who"), Of("what"), Of("key"), Of("result")));
+    }
+
     [Fact]
     public async Task In_mode_log_nothing_is_refused_and_everything_that_would_be_is_written_down()
     {

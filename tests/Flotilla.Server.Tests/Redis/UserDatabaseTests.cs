@@ -1,10 +1,12 @@
 using System.Text;
+using System.Text.Json;
 using Flotilla.Node.Access;
 using Flotilla.Primitives;
 using Flotilla.Server.Requests;
 using Flotilla.Server.Tests.Fakes;
 using Flotilla.Shards.Requests;
 using Flotilla.Testing;
+using Flotilla.Testing.Machines;
 
 namespace Flotilla.Server.Tests.Redis;
 
@@ -39,5 +41,24 @@ public sealed class UserDatabaseTests : RedisTest
 
         Task SetAsync(string? database) => access.Users.SetAsync(
             "ann", [Permission.Parse("read", out _)!, Permission.Parse("write {redis:shop}", out _)!], FakeAccess.Timeout, database);
+    }
+
+    [SimulatedFact]
+    public async Task The_audit_log_says_who_has_flushed_which_database()
+    {
+        var access = new FakeAccess();
+        var lines = SimulatedWorld.Current.Client.Logs["audit.log"] = [];
+        var token = await access.AddAsync("ann", "write");
+        Store.Status =
+            Store.Status with { Shards = [.. Store.Status.Shards.Select(static shard => shard with { Level = FormatLevel.Newest })] };
+        var client = await StartAsync(isLoading: true);
+        Server.Serve(new Served(Store, access.Authorizer(auditLog: "audit.log")));
+        await CallAsync(client, $"AUTH {token}", "KEYS *", "FLUSHALL", "SELECT 1", "FLUSHDB", "SELECT 2", "MULTI", "FLUSHDB", "EXEC");
+        await Claim.WithinAsync(0.01, () => lines.Count >= 3, "the lines are written");
+        Assert.Equal(
+            ["user:ann flushall ", "user:ann flushdb {redis:1}", "user:ann flushdb {redis:2}"],
+            lines.Select(static text => JsonElement.Parse(text))
+                .Select(static line => $"{line.GetProperty("who")} {line.GetProperty("what")} {line.GetProperty("key")}"),
+            StringComparer.Ordinal);
     }
 }

@@ -147,7 +147,8 @@ internal static class ListingCommands
         }
 
         // First read how far each shard's history has got (its moment), so that records written after the flush began survive it.
-        var listings = ToFlush(client, isAll: RespArguments.Is(command[0], "flushall")).ToList();
+        var isAll = RespArguments.Is(command[0], "flushall");
+        var listings = ToFlush(client, isAll).ToList();
         var starts = await Task.WhenAll(listings.Select(static listing => listing.ReadMomentsAsync().AsTask()));
         if (Array.Find(starts, static start => start.Code != ResultCode.Ok) is { } refused)
         {
@@ -155,7 +156,8 @@ internal static class ListingCommands
             return;
         }
 
-        if (RespArguments.Is(command[0], "flushdb") && await TryFlushAtOnceAsync(client, command))
+        client.NoteFlush(isAll ? "flushall" : "flushdb");
+        if (!isAll && await TryFlushAtOnceAsync(client, command))
         {
             return;
         }

@@ -343,6 +343,11 @@ internal sealed class Transaction
             return;
         }
 
+        if (Array.Exists(data, static queued => queued.Entry.Name is "flushdb"))
+        {
+            client.NoteFlush("flushdb");
+        }
+
         IReadOnlyList<ReadOnlyMemory<byte>> replies = [];
         if (slots.Length > 0)
         {

@@ -31,7 +31,8 @@ apt-cache dumpavail | LC_ALL=C awk -v prefix="$prefix" '
         return "\"" s "\""
     }
     function flush() {
-        if (name != "" && description != "") {
+        # With several architectures a package is listed several times, and `flotilla load` refuses duplicate keys.
+        if (name != "" && description != "" && !seen[name]++) {
             print "{\"key\":" text(prefix name) ",\"value\":" text(description) "}"
             count++
         }

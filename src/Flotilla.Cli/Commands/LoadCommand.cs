@@ -28,10 +28,18 @@ internal sealed class LoadCommand : CliCommand
         "File in which to save the progress [default: FILE.flotilla-progress; none for standard input]",
         Readers.SomeText);
     private static readonly Toggle SkipBad = new("--skip-bad", "Report bad lines and continue");
-    private static readonly Toggle ExactlyOnce = new(
-        "--exactly-once",
-        "Use idempotency keys, so that no write is applied twice. "
-            + "Use this if a key appears on several lines, or if other clients write the same keys during the load");
+    private static readonly Toggle LastWins = new(
+        "--last-wins", "If a key appears several times with different values, store the last one instead of reporting a bad line");
+    private static readonly Toggle ExactlyOnce = new("--exactly-once", "The same as --last-wins, since idempotency keys are the default");
+    private static readonly Toggle AtLeastOnce = new(
+        "--at-least-once",
+        "Write without idempotency keys, which is much faster in the modes quorum and async. "
+            + "Use this only if no other client writes the same keys");
+    private static readonly Toggle AllowKeysOnly = new(
+        "--allow-keys-only", "Load a table or an etcd export in which no record has a value, and store empty values");
+    private static readonly Flag<Expiry> LeaseTtl = new(
+        "--lease-ttl", "TIME", "The TTL for keys that had a lease in etcd, or never. Without this flag, such keys are bad records",
+        Lifetime.TryReadFlag);
     private static readonly Flag<TimeSpan> GiveUpAfter = new(
         "--give-up-after", "TIME", "Stop if nothing could be stored for this long",
         Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromDays(365)), "1m");
@@ -49,7 +57,7 @@ internal sealed class LoadCommand : CliCommand
             "flotilla load dump.jsonl --skip-bad --clients 256", "reports bad lines and continues")
     {
         Add(_file);
-        Use(Format, Encoding, Clients, ProgressFile, SkipBad, ExactlyOnce, GiveUpAfter);
+        Use(Format, Encoding, Clients, ProgressFile, SkipBad, LastWins, ExactlyOnce, AtLeastOnce, AllowKeysOnly, LeaseTtl, GiveUpAfter);
         Use(CommonFlags.Client);
     }
 
@@ -63,10 +71,18 @@ internal sealed class LoadCommand : CliCommand
         var clients = invocation.Get(Clients);
         var skipBad = invocation.Get(SkipBad);
         var timeout = invocation.Get(GiveUpAfter);
+        var choices = new LoadChoices(
+            LastWins: invocation.Get(LastWins) || invocation.Get(ExactlyOnce),
+            LeaseExpiry: invocation.TryGet(LeaseTtl, out var leaseExpiry) ? leaseExpiry : null);
+        var usesKeys = !invocation.Get(AtLeastOnce);
+        if (choices.LastWins && !usesKeys)
+        {
+            throw new UsageException("--last-wins and --exactly-once need idempotency keys: leave out --at-least-once");
+        }
 
-        // No idempotency keys by default: the loader can retry a put safely, because writing the same value twice is harmless. Idempotency
-        // keys for millions of records would only cost the cluster time and memory.
-        var options = BulkPuts.Options(CommonFlags.ClientOptions(invocation), clients) with { ExactlyOnce = invocation.Get(ExactlyOnce) };
+        var clientOptions = CommonFlags.ClientOptions(invocation);
+        await using var time = new ClusterTime(clientOptions, invocation.Warn);
+        var options = BulkPuts.Options(clientOptions, clients) with { ExactlyOnce = usesKeys, IsBulk = true, TimeProvider = time };
         using var client = new FlotillaClient(options);
 
         // A pipe can be read only once, even if it has a file name (`load <(zcat …)`).
@@ -90,7 +106,7 @@ internal sealed class LoadCommand : CliCommand
                 throw FileChanged(file, progressPath);
             }
 
-            var check = new FileCheck(input, file, encoding, checkpoint.Line);
+            var check = new FileCheck(input, file, encoding, checkpoint.Line, choices);
             format = await CheckAsync(check, format, input, shell);
             totalRecords = check.Records;
             if (check.Bad is { } bad && !skipBad)
@@ -99,10 +115,19 @@ internal sealed class LoadCommand : CliCommand
                 await ReportBadFileAsync(invocation, problem, checkpoint.Line);
                 return ExitCode.Failed;
             }
+
+            // The rest of the file has no duplicate keys, so the load need not look for them again.
+            choices = check.Bad is null ? choices with { LastWins = true } : choices;
         }
 
         using var reader = await RecordReader.OpenAsync(input, file, format, encoding, shell.Stop);
-        if (!await checkpoint.GoToAsync(reader, shell.Stop))
+        if (!invocation.Get(AllowKeysOnly) && await reader.CountKeysOnlyAsync(shell.Stop) is > 0 and var keys)
+        {
+            throw KeysOnly(keys);
+        }
+
+        using var records = new RecordCheck(choices, reader.Unit);
+        if (!await checkpoint.GoToAsync(reader, records, shell.Stop))
         {
             throw FileChanged(file, progressPath);
         }
@@ -117,8 +142,8 @@ internal sealed class LoadCommand : CliCommand
 
         var acks = new AckTracker(new LoadPosition(checkpoint.Line, checkpoint.Records, reader.Digest));
         var bar = new ProgressLine(shell, totalRecords, checkpoint.Records);
-        var loader = new Loader(client, clients, skipBad, timeout, warning => bar.Say($"flotilla load: {warning}"));
-        var loading = loader.RunAsync(reader, acks, shell.Stop);
+        var loader = new Loader(client, time, clients, skipBad, timeout, warning => bar.Say($"flotilla load: {warning}"));
+        var loading = loader.RunAsync(reader, records, acks, shell.Stop);
         await ShowAndSaveProgressAsync(loading, acks, bar, progress, shell.Time);
         await loading;
         foreach (var remark in reader.Remarks)
@@ -185,6 +210,11 @@ internal sealed class LoadCommand : CliCommand
 
     private static IOException FileChanged(string file, string? progressFile) =>
         new($"{file} has changed since {progressFile} was written. To load it from the beginning, delete {progressFile}.");
+
+    private static IOException KeysOnly(int keys) => new(string.Create(
+        CultureInfo.InvariantCulture,
+        $"the input has keys but no values ({keys:N0} read), as after `etcdctl get --keys-only`. Nothing was stored. "
+        + $"Export it again with its values, or use --allow-keys-only to store empty values."));
 
     private static string Describe(LoadReport report, string unit)
     {

@@ -59,7 +59,7 @@ internal sealed record Checkpoint(long Line, long Records, uint? Digest = null, 
     public void Write(string path) => WholeFile.Write(path, JsonSerializer.Serialize(this, CheckpointJson.Default.Checkpoint));
 
     /// <summary>Reads up to this checkpoint. False if the input differs from what was loaded.</summary>
-    public async Task<bool> GoToAsync(RecordReader reader, CancellationToken cancel)
+    public async Task<bool> GoToAsync(RecordReader reader, RecordCheck check, CancellationToken cancel)
     {
         var line = 0L;
         while (line < Line)
@@ -69,6 +69,7 @@ internal sealed record Checkpoint(long Line, long Records, uint? Digest = null, 
                 return false;
             }
 
+            _ = check.Apply(record); // A later line may repeat its key.
             line = record.Line;
             if (line > Line)
             {

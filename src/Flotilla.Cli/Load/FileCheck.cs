@@ -5,7 +5,8 @@ namespace Flotilla.Cli.Load;
 /// <param name="name">Its name.</param>
 /// <param name="encoding">The encoding, if the user gave one.</param>
 /// <param name="done">The last line that an earlier load has done.</param>
-internal sealed class FileCheck(Stream file, string name, string? encoding, long done)
+/// <param name="choices">What the user has decided about duplicate keys and leases.</param>
+internal sealed class FileCheck(Stream file, string name, string? encoding, long done, LoadChoices choices)
 {
     private long _records;
 
@@ -69,15 +70,18 @@ internal sealed class FileCheck(Stream file, string name, string? encoding, long
         var isGood = true;
         using var reader = await RecordReader.OpenAsync(file, name, format, encoding, cancel);
         Unit = reader.Unit;
-        while (await reader.ReadAsync(cancel) is { } record)
+        using var check = new RecordCheck(choices, reader.Unit);
+        while (await reader.ReadAsync(cancel) is { } parsed)
         {
+            // Only a malformed record suggests another format. A duplicate key does not.
+            isGood &= parsed.Problem is null;
+            var record = check.Apply(parsed);
             if (record.Problem is null)
             {
                 Interlocked.Increment(ref _records);
                 continue;
             }
 
-            isGood = false;
             if (record.Line > done)
             {
                 Bad ??= record;

@@ -7,8 +7,8 @@ namespace Flotilla.Cli.Load;
 
 /// <summary>
 /// A record as a JSON object: <c>key</c> and <c>value</c>, or <c>keyBase64</c> and <c>valueBase64</c>, and perhaps a
-/// <see cref="Lifetime"/> and the <c>type</c> of a hash. Other members are ignored. The exports of Consul and etcd have base64 in
-/// <c>key</c> and <c>value</c>; they are known by the members that only they have.
+/// <see cref="Lifetime"/> and the <c>type</c> of a hash. Other members are reported as not stored. The exports of Consul and etcd have
+/// base64 in <c>key</c> and <c>value</c>; they are known by the members that only they have.
 /// </summary>
 internal static class JsonRecord
 {
@@ -18,14 +18,8 @@ internal static class JsonRecord
     private const string ConsulRemark = "their values were read as base64, as Consul exports them";
     private const string EtcdRemark = "their keys and values were read as base64, as etcd exports them";
 
-    private const string LeaseRemark =
-        "they had a lease in etcd, and never expire now, since the export does not say when the lease ends";
-
     private const string NoHashRemark =
         "their type says hash, but they are stored as strings: a hash needs a JSON object whose values are text";
-
-    private const string OtherDatabaseRemark =
-        "they were not in database 0 of Redis; all keys are loaded into one database, and the last record with a given key wins";
 
     /// <summary>Reads a line of UTF-8.</summary>
     public static InputRecord Parse(ReadOnlyMemory<byte> text, long line)
@@ -51,8 +45,9 @@ internal static class JsonRecord
                 throw new FormatException($"{Expected}, and it is {Shown(root)}");
             }
 
-            var record = RecordOf(root, line);
-            return record.Key.Length == 0 ? throw new FormatException("the key is empty") : record;
+            var members = JsonMembers.Of(root);
+            var record = RecordOf(root, members, line);
+            return record.Key.Length == 0 ? throw new FormatException("the key is empty") : record with { Unstored = members.Unread };
         }
         catch (FormatException wrong)
         {
@@ -68,45 +63,71 @@ internal static class JsonRecord
     /// <summary>The parser's message, without the position that the parser appends to it.</summary>
     public static string Reason(JsonException broken) => broken.Message.Split(". LineNumber")[0].Split(" Path:")[0].TrimEnd('.');
 
-    private static InputRecord RecordOf(JsonElement root, long line)
+    private static InputRecord RecordOf(JsonElement root, JsonMembers members, long line)
     {
         if (IsOfEtcd(root))
         {
-            return new InputRecord(
-                line, DecodeExported(root, "key"), DecodeExported(root, "value"), Remark: HasLease(root) ? LeaseRemark : EtcdRemark);
+            return EtcdRecord(root, members, line);
         }
 
         if (ConsulNames(root) is var (keyMember, valueMember))
         {
-            return new InputRecord(line, BytesOf(root, keyMember), DecodeExported(root, valueMember), Remark: ConsulRemark);
+            members.MarkRead(keyMember, valueMember, "CreateIndex", "ModifyIndex", "LockIndex");
+            return root.TryGetProperty(valueMember, out _)
+                ? new InputRecord(line, BytesOf(root, keyMember), DecodeExported(root, valueMember), Remark: ConsulRemark)
+                : throw new FormatException($"it looks like an export of Consul, but there is no \"{valueMember}\"");
         }
 
-        return PlainRecord(root, line);
+        return PlainRecord(root, members, line);
     }
 
-    private static InputRecord PlainRecord(JsonElement root, long line)
+    private static InputRecord EtcdRecord(JsonElement root, JsonMembers members, long line)
     {
+        members.MarkRead("key", "value", "create_revision", "mod_revision", "version", "lease");
+        var value = DecodeExported(root, "value");
+        var (expiry, remark) = ExpiryOf(root, members);
+        return new InputRecord(line, DecodeExported(root, "key"), value, Expiry: expiry, Remark: remark ?? EtcdRemark)
+        {
+            MayLackValue = value.Length == 0, // etcd omits an empty value, just as it omits all values with --keys-only.
+            HasLease = expiry == default && root.TryGetProperty("lease", out var lease) && lease.ToString() is not ("" or "0"),
+        };
+    }
+
+    private static InputRecord PlainRecord(JsonElement root, JsonMembers members, long line)
+    {
+        members.MarkRead(NameOf(root, "key"), NameOf(root, "value"), "version");
         var key = BytesOf(root, "key");
+        if (RedisDumpRecord.Matches(root))
+        {
+            members.MarkRead("db", "type", "ttl", "size");
+            key = RedisDumpRecord.KeyInDatabase(root, key);
+            if (RedisDumpRecord.HasExpired(root))
+            {
+                return new InputRecord(line, key, [], Expiry: Expiry.Past);
+            }
+        }
+
         var value = ValueOf(root);
-        var (expiry, remark) = ExpiryOf(root);
-        if ((TypeOf(root) is ShownValue.Hash or ShownValue.HashBase64) && RecordTypes.Of(value) == RecordType.String)
+        var (expiry, remark) = ExpiryOf(root, members);
+        var type = TypeOf(root);
+        if (type is ShownValue.Hash or ShownValue.HashBase64 or ShownValue.Unknown or "string")
+        {
+            members.MarkRead("type");
+        }
+
+        if ((type is ShownValue.Hash or ShownValue.HashBase64) && RecordTypes.Of(value) == RecordType.String)
         {
             remark = NoHashRemark;
         }
 
-        return new InputRecord(line, key, value, Expiry: expiry, Remark: IsOfOtherDatabase(root) ? OtherDatabaseRemark : remark);
+        return new InputRecord(line, key, value, Expiry: expiry, Remark: remark);
     }
 
     private static bool IsOfEtcd(JsonElement root) =>
         root.TryGetProperty("create_revision", out _) && root.TryGetProperty("mod_revision", out _);
 
-    private static bool HasLease(JsonElement root) =>
-        root.TryGetProperty("lease", out var lease) && lease.ToString() is not ("" or "0");
-
-    /// <summary>True for a redis-dump record from a database other than 0.</summary>
-    private static bool IsOfOtherDatabase(JsonElement root) =>
-        root.TryGetProperty("db", out var number) && number.ToString() is not ("" or "0")
-        && root.TryGetProperty("ttl", out _) && root.TryGetProperty("type", out _);
+    /// <summary>The member that <see cref="BytesOf"/> reads.</summary>
+    private static string NameOf(JsonElement root, string name) => root.TryGetProperty(name, out _) ? name : name + "Base64";
 
     /// <summary>
     /// The names of key and value in what <c>consul kv export</c> and Consul's HTTP interface write; null for other objects.
@@ -171,14 +192,22 @@ internal static class JsonRecord
         throw new FormatException($"{Expected}, but there is no \"{name}\"{hint}");
     }
 
-    private static (Expiry Expiry, string? Remark) ExpiryOf(JsonElement root)
+    /// <summary>Reads the first member that gives the record an expiry. One that says "none" must not hide a later one.</summary>
+    private static (Expiry Expiry, string? Remark) ExpiryOf(JsonElement root, JsonMembers members)
     {
         foreach (var member in root.EnumerateObject())
         {
-            if (Lifetime.IsNamed(member.Name) && member.Value.ValueKind != JsonValueKind.Null)
+            if (!Lifetime.IsNamed(member.Name) || member.Value.ValueKind == JsonValueKind.Null)
             {
-                var point = member.Value.ValueKind == JsonValueKind.Number ? PointMeaning.Fraction : PointMeaning.LikelyFraction;
-                return Lifetime.Read(member.Name, member.Value.ToString(), point);
+                continue;
+            }
+
+            members.MarkRead(member.Name);
+            var point = member.Value.ValueKind == JsonValueKind.Number ? PointMeaning.Fraction : PointMeaning.LikelyFraction;
+            var lifetime = Lifetime.Read(member.Name, member.Value.ToString(), point);
+            if (lifetime.Expiry != default)
+            {
+                return lifetime;
             }
         }
 

@@ -27,6 +27,9 @@ internal enum PointMeaning
 /// <param name="IsFromNow">Whether the time is relative to now.</param>
 internal readonly record struct Expiry(long Ms, bool IsFromNow)
 {
+    /// <summary>A time that has passed.</summary>
+    public static Expiry Past { get; } = new(1, IsFromNow: false);
+
     /// <summary>The expiry in milliseconds since 1970; 0 for never.</summary>
     public long At(TimeProvider time) => IsFromNow ? time.UtcMs() + Ms : Ms;
 }
@@ -98,6 +101,16 @@ internal static class Lifetime
         return (new Expiry((long)Math.Ceiling(number * unitMs), IsFromNow: true), remark);
     }
 
+    /// <summary>Reads a flag's value: a time to live, or <c>never</c>.</summary>
+    public static bool TryReadFlag(string text, out Expiry expiry, out string expected)
+    {
+        var read = Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromMilliseconds(RecordRules.MaxTtlMs));
+        var isTime = read(text, out var timeToLive, out expected);
+        expiry = isTime ? new Expiry((long)timeToLive.TotalMilliseconds, IsFromNow: true) : default;
+        expected = $"never, or {expected}";
+        return isTime || text is "never";
+    }
+
     private static long ParseUnixMs(string name, string text)
     {
         if (!long.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out var at) || at == 0)
@@ -113,7 +126,8 @@ internal static class Lifetime
         return at;
     }
 
-    private static string Shown(string text) => Printable.Field(text.Length <= 40 ? text : $"{text[..40]}…");
+    /// <summary>The beginning of a wrong value, for an error.</summary>
+    public static string Shown(string text) => Printable.Field(text.Length <= 40 ? text : $"{text[..40]}…");
 
     private static string Normalized(string name) =>
         string.Concat(name.Where(static c => c is not (' ' or '-' or '_'))).ToLowerInvariant();

@@ -219,7 +219,7 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
             return Bad(problem);
         }
 
-        return new InputRecord(_line, key.ToArray(), value.ToArray());
+        return new InputRecord(_line, key.ToArray(), value.ToArray()) { MayLackValue = !value.ContainsAnyExcept((byte)'\t') };
     }
 
     /// <summary>

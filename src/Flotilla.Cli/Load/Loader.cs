@@ -18,17 +18,17 @@ internal sealed record LoadReport(
     long Records, long Bad, long Repeated, long ResumedAtLine, double Seconds, double PerSecond, bool Complete, long Expired);
 
 /// <summary>
-/// Puts the records of a file into a cluster, in batches. A put whose outcome is unknown is sent again, and its first attempt may still
-/// take effect seconds later. The late attempt could then overwrite a newer value, from another client or from a later line of the file. A
-/// client with idempotency keys prevents this, because a call then takes effect only once, however many attempts it makes.
+/// Puts the records of a file into a cluster, in batches. Unless the client uses idempotency keys, the retry of a put, or its late first
+/// attempt, can overwrite a newer value from another client or from a later line of the file. The client's clock must be
+/// <paramref name="time"/>, which the loader starts.
 /// </summary>
-internal sealed class Loader(FlotillaClient client, int workers, bool skipBad, TimeSpan giveUpAfter, Action<string> warn)
+internal sealed class Loader(FlotillaClient client, ClusterTime time, int workers, bool skipBad, TimeSpan giveUpAfter, Action<string> warn)
 {
     /// <summary>What to do about a line that stops the load.</summary>
     public const string Remedy = "Fix it and run the same command again, or skip bad records with --skip-bad.";
 
     private const int WarningsShown = 20;
-    private readonly RetryBudget _budget = new(giveUpAfter, client.Options.TimeProvider, warn);
+    private readonly RetryBudget _budget = new(giveUpAfter, time, warn);
     private long _bad;
     private string _unit = "line";
 
@@ -48,8 +48,13 @@ internal sealed class Loader(FlotillaClient client, int workers, bool skipBad, T
     /// Loads until the input ends, <paramref name="stop"/> is cancelled, or a put fails for good. Waits for the outcome of every
     /// put that was sent.
     /// </summary>
-    public async Task RunAsync(RecordReader reader, AckTracker acks, CancellationToken stop)
+    public async Task RunAsync(RecordReader reader, RecordCheck check, AckTracker acks, CancellationToken stop)
     {
+        if (!await TryStartClockAsync(stop))
+        {
+            return;
+        }
+
         using var halt = CancellationTokenSource.CreateLinkedTokenSource(stop);
         var puts = new BulkPuts(new ClientTransport(client), workers, _budget, (record, error) => OnPutEnded(record, error, acks), halt)
         {
@@ -59,12 +64,13 @@ internal sealed class Loader(FlotillaClient client, int workers, bool skipBad, T
         puts.Start();
         try
         {
-            while (await reader.ReadAsync(halt.Token) is { } record)
+            while (await reader.ReadAsync(halt.Token) is { } parsed)
             {
+                var record = check.Apply(parsed);
                 var slot = acks.Begin(record.Line, reader.Digest);
                 if (record.Problem is null)
                 {
-                    var expiresAtMs = record.Expiry.At(client.Options.TimeProvider);
+                    var expiresAtMs = record.Expiry.At(time);
                     await puts.AddAsync(new OutgoingRecord(record.Key, record.Value, expiresAtMs, slot));
                     continue;
                 }
@@ -88,6 +94,26 @@ internal sealed class Loader(FlotillaClient client, int workers, bool skipBad, T
 
         await puts.CompleteAsync();
         Expired = puts.Expired;
+    }
+
+    /// <summary>Asks the cluster for its time. Waits for an unavailable cluster as long as a put would.</summary>
+    private async Task<bool> TryStartClockAsync(CancellationToken stop)
+    {
+        while (_budget.Failure is null && !stop.IsCancellationRequested)
+        {
+            var (outcome, _, error) = await time.StartAsync(stop);
+            if (outcome == CallOutcome.Ok)
+            {
+                return true;
+            }
+
+            if (!stop.IsCancellationRequested && !_budget.Retries(outcome, error!))
+            {
+                _budget.Fail(new LoadFailure($"can't read the cluster's time: {error!.Message} ({error.Code})", FailureKind.Permanent));
+            }
+        }
+
+        return false;
     }
 
     private static AckTracker.Slot SlotOf(in OutgoingRecord record) => (AckTracker.Slot)record.Tag!;

@@ -39,6 +39,15 @@ internal readonly record struct InputRecord(
     /// string.
     /// </summary>
     public string? Problem { get; init; } = Problem ?? (ShownValue.IsSummary(Value) ? $"it {TypeNotice.OnlySummary}" : null);
+
+    /// <summary>Whether the value is empty, in a format that writes a missing value in the same way.</summary>
+    public bool MayLackValue { get; init; }
+
+    /// <summary>Whether the record had a lease in etcd, whose end the input does not give.</summary>
+    public bool HasLease { get; init; }
+
+    /// <summary>The members of the record's JSON object that are not stored; null for other formats.</summary>
+    public IReadOnlyList<string>? Unstored { get; init; }
 }
 
 /// <summary>Reads the records of a text one by one. Memory is bounded by the longest record allowed.</summary>
@@ -49,7 +58,13 @@ internal abstract class RecordReader : IDisposable
     /// </summary>
     internal const int MaxLineBytes = (7 * (ReplicaOptions.LongestKeyBytes + ReplicaOptions.LongestValueBytes)) + 4096;
 
+    private const int MaxUnstoredNames = 20;
+    private const int MaxReadAheadBytes = 8 << 20;
+    private const int RecordOverheadBytes = 100;
+
     private readonly Dictionary<string, long> _remarks = [with(StringComparer.Ordinal)];
+    private readonly SortedSet<string> _unstored = [with(StringComparer.Ordinal)];
+    private readonly Queue<InputRecord> _readAhead = new();
     private long _records;
     private long _emptyValues;
     private bool _firstValueIsEmpty;
@@ -86,6 +101,11 @@ internal abstract class RecordReader : IDisposable
             foreach (var (remark, count) in _remarks)
             {
                 yield return string.Create(CultureInfo.InvariantCulture, $"{count:N0} records: {remark}");
+            }
+
+            if (_unstored.Count > 0)
+            {
+                yield return $"these members are not stored: {string.Join(", ", _unstored)}";
             }
         }
     }
@@ -177,29 +197,47 @@ internal abstract class RecordReader : IDisposable
         };
     }
 
+    /// <summary>
+    /// Reads ahead to the first value, to recognize an export of nothing but keys before any of it is stored. Of a long input, only the
+    /// beginning is judged. Call it before <see cref="ReadAsync"/>, which still returns all records.
+    /// </summary>
+    /// <returns>The number of records that were read, if none of them has a value; otherwise 0.</returns>
+    /// <exception cref="IOException">The input can't be read further.</exception>
+    public async Task<int> CountKeysOnlyAsync(CancellationToken cancel)
+    {
+        var keys = 0;
+        var bytes = 0;
+        while (bytes < MaxReadAheadBytes && await ParseAsync(cancel) is { } record)
+        {
+            _readAhead.Enqueue(record);
+            bytes += record.Key.Length + record.Value.Length + RecordOverheadBytes;
+            if (record is { Problem: null, MayLackValue: false })
+            {
+                return 0;
+            }
+
+            keys += record.Problem is null ? 1 : 0;
+        }
+
+        return keys;
+    }
+
     /// <summary>The next record, or null at the end.</summary>
     /// <exception cref="IOException">The input can't be read further.</exception>
     public async ValueTask<InputRecord?> ReadAsync(CancellationToken cancel)
     {
-        try
+        var next = _readAhead.TryDequeue(out var waiting) ? waiting : await ParseAsync(cancel);
+        if (next is { Problem: null } record)
         {
-            var next = await NextAsync(cancel);
-            if (next is { Problem: null } record)
-            {
-                Count(record);
-            }
-
-            if (next is null && HasRows && _records > 1)
-            {
-                _totalRemark = TotalRow.Remark(_last);
-            }
-
-            return next;
+            Count(record);
         }
-        catch (InvalidDataException damage)
+
+        if (next is null && HasRows && _records > 1)
         {
-            throw new IOException(InputText.Damaged, damage);
+            _totalRemark = TotalRow.Remark(_last);
         }
+
+        return next;
     }
 
     /// <summary>Frees the text; the input stays open.</summary>
@@ -207,6 +245,18 @@ internal abstract class RecordReader : IDisposable
 
     /// <summary>Reads the next record, or null at the end.</summary>
     protected abstract ValueTask<InputRecord?> NextAsync(CancellationToken cancel);
+
+    private async ValueTask<InputRecord?> ParseAsync(CancellationToken cancel)
+    {
+        try
+        {
+            return await NextAsync(cancel);
+        }
+        catch (InvalidDataException damage)
+        {
+            throw new IOException(InputText.Damaged, damage);
+        }
+    }
 
     /// <summary>Adds a valid record to the <see cref="Digest"/>, and to the statistics behind the <see cref="Remarks"/>.</summary>
     private void Count(in InputRecord record)
@@ -223,6 +273,14 @@ internal abstract class RecordReader : IDisposable
         if (record.Remark is { } remark)
         {
             _remarks[remark] = _remarks.GetValueOrDefault(remark) + 1;
+        }
+
+        foreach (var name in record.Unstored ?? [])
+        {
+            if (_unstored.Count < MaxUnstoredNames)
+            {
+                _ = _unstored.Add(Lifetime.Shown(name));
+            }
         }
     }
 

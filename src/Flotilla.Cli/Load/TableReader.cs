@@ -72,14 +72,17 @@ internal sealed class TableReader : RecordReader
     /// <inheritdoc/>
     protected override bool HasRows => true;
 
+    /// <summary>The first line of the present row.</summary>
+    private long FirstLine => _header.Above.Lines + _rows.LineNumber;
+
     /// <summary>The last line of the present row.</summary>
-    private long Line
+    private long LastLine
     {
         get
         {
             var row = _rows.RawRecord;
             var lineBreaks = row.Count((byte)'\n') + row.Count((byte)'\r') - row.Count("\r\n"u8);
-            return _header.Above.Lines + _rows.LineNumber + lineBreaks;
+            return FirstLine + lineBreaks;
         }
     }
 
@@ -243,7 +246,7 @@ internal sealed class TableReader : RecordReader
                 remark ??= $"a {Name(_header.Separator)} without a space after it is stored as part of the key";
             }
 
-            return new InputRecord(Line, key, value, Expiry: expiry, Remark: remark);
+            return new InputRecord(LastLine, key, value, Expiry: expiry, Remark: remark) { MayLackValue = value.Length == 0 };
         }
         catch (FormatException wrong)
         {
@@ -251,7 +254,18 @@ internal sealed class TableReader : RecordReader
         }
     }
 
-    private InputRecord Bad(string problem) => new(Line, [], [], problem);
+    private InputRecord Bad(string problem)
+    {
+        // A row has several lines only if a quote in its first line has opened a cell. If that quote is never closed, the parser takes the
+        // following rows for a part of the cell, and notices something only at the next quote.
+        if (LastLine > FirstLine)
+        {
+            var end = _rows.RawRecord is [.., (byte)'\n' or (byte)'\r'] ? "the end of the input" : $"line {LastLine}";
+            problem = $"a quote opens a cell that runs on to {end}. Is its closing quote missing? If not, {problem}";
+        }
+
+        return new InputRecord(FirstLine, [], [], problem);
+    }
 
     /// <summary>A cell without its quotes. Each character stands for one byte.</summary>
     private readonly record struct Cell(string Text, bool IsQuoted)

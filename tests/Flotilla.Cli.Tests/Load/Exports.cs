@@ -31,9 +31,12 @@ public sealed class Exports
         await using var server = await NodeProxy.StartAsync();
         const string first = "{\"key\":\"YS9i\",\"create_revision\":2,\"mod_revision\":5,\"version\":4,\"value\":\"MQ==\"}";
         const string second = "{\"key\":\"Yw==\",\"create_revision\":3,\"mod_revision\":3,\"version\":1,\"value\":\"Mg==\",\"lease\":7587}";
-        var result = await LoadAsync(server, "export.json", text.Replace("KVS", first + between + second, StringComparison.Ordinal));
+        var export = text.Replace("KVS", first + between + second, StringComparison.Ordinal);
+        var refused = await LoadAsync(server, "export.json", export);
+        Assert.Equal((1, 0), (refused.Exit, server.Count));
+        Assert.Contains(" 2: the key 'c' has a lease in etcd", refused.Err, StringComparison.Ordinal);
+        Assert.Equal(0, (await LoadAsync(server, "export.json", export, "--lease-ttl", "never")).Exit);
         Assert.Equal(("1", "2", 2), (server.Get("a/b"), server.Get("c"), server.Count));
-        Assert.Contains("1 records: they had a lease in etcd, and never expire now", result.Err, StringComparison.Ordinal);
     }
 
     [Fact]
@@ -74,10 +77,11 @@ public sealed class Exports
     [Theory]
     [InlineData("{\"kvs\":[{\"key\":\"YQ==\",\"create_revision\":1,\"mod_revision\":1,\"value\":\"MQ==\"}],\"more\":true}",
         "etcd had more records than the file has")]
-    [InlineData("{\"key\":\"YQ==\",\"create_revision\":\"1\",\"mod_revision\":\"1\",\"value\":\"MQ==\",\"lease\":\"7587\"}",
-        "1 records: they had a lease in etcd")]
-    [InlineData("{\"db\":3,\"key\":\"a\",\"ttl\":-1,\"type\":\"string\",\"value\":\"1\"}",
-        "1 records: they were not in database 0 of Redis")]
+    [InlineData("""{"key":"a","flags":42,"value":"MQ==","namespace":"team"}""", "these members are not stored: flags, namespace\n")]
+    [InlineData("""[{"contentType":"text/plain","key":"a","label":"prod","locked":false,"tags":{},"value":"1"}]""",
+        "these members are not stored: contentType, label\n")]
+    [InlineData("""{"db":3,"key":"a","value":"1","version":"1.0.4.0"}""", "these members are not stored: db\n")]
+    [InlineData("""{"key":"a","value":"1","type":"list","encoding":"hex"}""", "these members are not stored: encoding, type\n")]
     public async Task What_an_export_lacks_or_loses_is_told(string text, string reported)
     {
         await using var server = await NodeProxy.StartAsync();
@@ -96,6 +100,13 @@ public sealed class Exports
         "line 1: it looks like an export of Consul or etcd, but its value is not base64")]
     [InlineData("{\"key\":\"a\",\"value\":\"1\",\"expires\":\"tomorrow\"}",
         "line 1: \"expires\" is ambiguous: name it \"ttlSeconds\"")]
+    [InlineData("""{"key":"a","value":"1","ttl":-1,"expires":"tomorrow"}""", "line 1: \"expires\" is ambiguous")]
+    [InlineData("""{"key":"a","value":"1","key":"b","value":"2"}""", "line 1: it has the member \"key\" twice")]
+    [InlineData("""[{"key":"a","flags":0}]""", "record 1: it looks like an export of Consul, but there is no \"value\"")]
+    [InlineData("""{"key":"YQ==","create_revision":"1","mod_revision":"1","value":"MQ==","lease":"7587"}""", "has a lease in etcd")]
+    [InlineData("""{"db":16,"key":"a","ttl":-1,"type":"string","value":"1"}""", "from 0 to 15, not '16'")]
+    [InlineData("""{"db":0,"key":"{redis:1}a","ttl":-1,"type":"string","value":"1"}""", "in database 0, but begins with {redis:1}")]
+    [InlineData("""{"db":1,"key":"","ttl":-1,"type":"string","value":"1"}""", "the key is empty")]
     public async Task What_is_not_clear_is_refused_with_the_cause(string text, string said)
     {
         await using var server = await NodeProxy.StartAsync();
@@ -174,10 +185,10 @@ public sealed class Exports
         Assert.Equal((a, b), (server.Get("a"), server.Get("b")));
     }
 
-    private Task<CliResult> LoadAsync(NodeProxy server, string name, string text)
+    private Task<CliResult> LoadAsync(NodeProxy server, string name, string text, params string[] flags)
     {
         var path = Path.Combine(_dir, name);
         File.WriteAllText(path, text, new UTF8Encoding(encoderShouldEmitUTF8Identifier: false));
-        return Terminal.RunAsync(["load", path], server.Env);
+        return Terminal.RunAsync(["load", path, .. flags], server.Env);
     }
 }

@@ -155,12 +155,14 @@ public sealed class Loading
     }
 
     [Fact, Slow]
-    public async Task A_put_of_unknown_outcome_is_put_anew_and_no_keys_are_spent_on_a_file()
+    public async Task A_put_of_unknown_outcome_is_put_anew_if_the_user_wants_no_idempotency_keys()
     {
         await using var server = await NodeProxy.StartAsync();
         var broken = 0;
         server.Script = seen => seen.Key.EndsWith('7') && Interlocked.Increment(ref broken) <= 5 ? new Twist.Break(Apply: true) : null;
-        var result = await LoadAsync(server, Write("r.tsv", Lines(100)));
+        var file = Write("r.tsv", Lines(100));
+        Assert.Equal(2, (await LoadAsync(server, file, "--at-least-once", "--last-wins")).Exit);
+        var result = await LoadAsync(server, file, "--at-least-once");
         Assert.Equal(0, result.Exit);
         Assert.Equal(100, server.Count);
 
@@ -171,12 +173,33 @@ public sealed class Loading
     }
 
     [Fact]
-    public async Task A_put_of_unknown_outcome_is_executed_once_if_that_is_asked_for()
+    public async Task A_retry_does_not_overwrite_what_another_client_has_written_since()
+    {
+        await using var server = await NodeProxy.StartAsync();
+        server.Script = _ =>
+        {
+            if (server.Applied.IsEmpty)
+            {
+                return new Twist.Break(Apply: true);
+            }
+
+            server.Set("a", "newer"u8.ToArray());
+            return null;
+        };
+        Assert.Equal(0, (await LoadAsync(server, Write("r.tsv", "a\tolder\n"))).Exit);
+        Assert.Equal("newer", server.Get("a"));
+        Assert.All(
+            server.Requests.Where(static seen => seen.Method == "PUT"),
+            static seen => Assert.Contains("flotilla-bulk:", seen.IdempotencyKey, StringComparison.Ordinal));
+    }
+
+    [Fact]
+    public async Task A_put_of_unknown_outcome_is_executed_once()
     {
         await using var server = await NodeProxy.StartAsync();
         var broken = 0;
         server.Script = seen => seen.Key.EndsWith('7') && Interlocked.Increment(ref broken) <= 5 ? new Twist.Break(Apply: true) : null;
-        var result = await LoadAsync(server, Write("r.tsv", Lines(100)), "--exactly-once");
+        var result = await LoadAsync(server, Write("r.tsv", Lines(100)));
         Assert.Equal(0, result.Exit);
         Assert.Equal(100, server.Count);
 
@@ -186,12 +209,14 @@ public sealed class Loading
         Assert.DoesNotContain("repeated", result.Err, StringComparison.Ordinal);
     }
 
-    [Fact, Slow]
-    public async Task Of_lines_with_the_same_key_the_last_one_wins()
+    [Theory, Slow]
+    [InlineData("--last-wins")]
+    [InlineData("--exactly-once")]
+    public async Task Of_lines_with_the_same_key_the_last_one_wins_if_the_user_says_so(string flag)
     {
         await using var server = await NodeProxy.StartAsync();
         var text = string.Concat(Enumerable.Range(0, 500).Select(i => $"k{i % 5}\t{i}\n"));
-        Assert.Equal(0, (await LoadAsync(server, Write("same.tsv", text))).Exit);
+        Assert.Equal(0, (await LoadAsync(server, Write("same.tsv", text), flag)).Exit);
         Assert.Equal(["495", "496", "497", "498", "499"], Enumerable.Range(0, 5).Select(i => server.Get($"k{i}")));
     }
 

@@ -115,7 +115,9 @@ public sealed class Reading
     [InlineData("key,value\na,1\nb\n", "line 3: there is no value")]
     [InlineData("key,value\na,1\n,2\n", "line 3: the key is empty")]
     [InlineData("key,value\na,1\nb,5\" pipe\nc,6\" pipe\n", "line 3: there is a quote in the middle of a cell")]
-    [InlineData("key,value\na,1\nb,\"never closed\nc,3\n", "a quote")]
+    [InlineData("key,value\na,1\nb,\"never closed\nc,3\n", "line 3: a quote opens a cell that runs on to the end of the input")]
+    [InlineData("key,value\na,\"open\nb,2\nc,3\nd,\"4\"\n", "line 2: a quote opens a cell that runs on to line 5. Is its closing quote")]
+    [InlineData("Title\r\nkey,value\r\n\"a,1\r\nb,2\"\r\n", "line 3: a quote opens a cell that runs on to line 4")]
     public async Task A_table_that_is_not_clear_is_refused_as_a_whole(string text, string said)
     {
         await using var server = await NodeProxy.StartAsync();

@@ -110,7 +110,7 @@ public sealed class Typed_tables
     {
         var cancel = TestContext.Current.CancellationToken;
         using var file = new MemoryStream(Encoding.UTF8.GetBytes(text));
-        var check = new FileCheck(file, name, encoding: null, done: 0);
+        var check = new FileCheck(file, name, encoding: null, done: 0, new LoadChoices(LastWins: false, LeaseExpiry: null));
         format = await check.RunAsync(format, cancel);
         using var reader = await RecordReader.OpenAsync(file, name, format, encoding: null, cancel);
         var records = new List<string>();

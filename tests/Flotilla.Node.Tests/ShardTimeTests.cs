@@ -2,6 +2,7 @@ using Flotilla.Node.Tests.Clusters;
 using Flotilla.Primitives;
 using Flotilla.Shards.Requests;
 using Flotilla.Testing;
+using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using static Flotilla.Simulation.WholeNodes.GatewayText;
 
@@ -66,6 +67,25 @@ public sealed class ShardTimeTests
         Assert.InRange(await NumberAsync(cluster[0], "PEXPIRETIME during") - writtenMs, HourMs - 20, HourMs);
         Assert.InRange(await NumberAsync(cluster[0], "TTL before"), 3591, 3592);
         Assert.True(cluster.Log.Has(2111, $"were set {(days > 0 ? "forward" : "back")} by 24 hours"));
+    }
+
+    [SimulatedTheory(Seeds = "1"), InlineData(-1), InlineData(1)]
+    public async Task A_follower_that_was_down_while_all_clocks_were_set_keeps_all_lifetimes_if_it_leads_right_after_its_start(int days)
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        var (leader, follower) = (cluster.Roles().Leader, cluster.Roles().Third);
+        await RequestAsync(leader, "SET k v EX 3600");
+        var writtenMs = NowMs;
+        await Claim.PassAsync(1);
+        await follower.StopAsync();
+        follower.Host.ClockOffset = days * Day;
+        await SetClocksAsync(cluster, days * Day);
+        await Claim.PassAsync(30);
+
+        await follower.StartAsync();
+        await leader.Changes.TransferAsync(new ShardId(1), follower.Options.NodeId, MembershipSteps.ChangeTimeout).IsDoneAsync();
+        await Claim.PassAsync(1);
+        Assert.InRange(await NumberAsync(follower, "PTTL k") - (writtenMs + HourMs - NowMs), -100, 100);
     }
 
     [SimulatedFact(Seeds = "1")]

@@ -40,10 +40,11 @@ public sealed class ReplicaClocks : ReplicaPart
     internal Instant NextDeadline => HoldsWrites && !Context.LogClock.IsUncertain ? Now : Instant.Never;
 
     // Whether no correction by another leader can still be waiting to be applied. A leader knows that once it has applied all entries of
-    // earlier terms, and a follower once it has applied all that the present leader has committed.
+    // earlier terms, and a follower once it has applied all that the present leader has committed. After a start, a follower's own
+    // commit index does not show that, because it never exceeds the entries that have arrived.
     private bool KnowsOffset => Leads
         ? Machine.LastTerm == Raft.Term || Raft.Log.TermAt(LastApplied.Next) == Raft.Term
-        : Machine.LastTerm == Raft.Term && !Raft.Leader.IsNone && !HasUnapplied;
+        : Machine.LastTerm == Raft.Term && !Raft.Leader.IsNone && !HasUnapplied && Raft.InitialCatchUp.IsDone;
 
     /// <summary>Runs before writes are proposed, so that a write that arrives after a clock was set follows the correction.</summary>
     internal void BeginFlush(ClockReading clock)

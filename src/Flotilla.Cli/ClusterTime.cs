@@ -132,7 +132,7 @@ internal sealed class ClusterTime(FlotillaClientOptions options, Action<string> 
         new(config.WritablePrefixes?.FirstOrDefault(static prefix => QueueKeys.PrefixRefusal(prefix) is null) ?? "", "time");
 
     // The shard read its clock between the request and the response, which bounds the origin. The origin changes only as far as these
-    // bounds demand, so a slow response does not spoil a good estimate. It begins at the lower bound, so that nothing expires early.
+    // bounds demand, so a slow response does not undo a good estimate. It begins at the lower bound, so that nothing expires early.
     private void Adjust(long timeMs, long requestedAtMs, long receivedAtMs) =>
         Volatile.Write(ref _originMs, Math.Clamp(Volatile.Read(ref _originMs), timeMs - receivedAtMs, timeMs - requestedAtMs));
 }

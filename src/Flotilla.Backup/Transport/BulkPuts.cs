@@ -2,6 +2,7 @@ using System.Threading.Channels;
 using Flotilla.Client;
 using Flotilla.Contracts;
 using Flotilla.Machines;
+using Flotilla.Primitives;
 using Flotilla.Server.Requests;
 using Flotilla.Topology;
 using Flotilla.Wire.Resp;
@@ -17,6 +18,20 @@ internal readonly record struct OutgoingRecord(byte[] Key, byte[] Value, long Ex
 {
     /// <summary>Approximate memory that the record takes in this process.</summary>
     public int HeldBytes => Key.Length + Value.Length + 200;
+
+    /// <summary>The time of day minus the monotonic time, by the clock to which <see cref="ExpiresAtMs"/> refers.</summary>
+    public long ClockOriginMs { get; init; }
+
+    /// <summary>
+    /// Moves the expiry with the cluster's clocks, if these were set while the record waited. The record so keeps its remaining time to
+    /// live, as it would have in the cluster.
+    /// </summary>
+    public OutgoingRecord FollowClock(long originMs, long nowMs)
+    {
+        var stepMs = originMs - ClockOriginMs;
+        var moves = ExpiresAtMs > 0 && Math.Abs(stepMs) > ShardTime.StepMs && !BulkPuts.IsBeyondMaxTtl(ExpiresAtMs, nowMs);
+        return moves ? this with { ExpiresAtMs = Math.Max(1, ExpiresAtMs + stepMs), ClockOriginMs = originMs } : this;
+    }
 }
 
 /// <summary>
@@ -97,6 +112,11 @@ internal sealed class BulkPuts(
     /// </summary>
     public async ValueTask AddAsync(OutgoingRecord record)
     {
+        if (record.ExpiresAtMs > 0)
+        {
+            record = record with { ClockOriginMs = ReadClock().OriginMs };
+        }
+
         while (Interlocked.Read(ref _heldBytes) > MaxHeldBytes)
         {
             _ = await _memoryReleased.Reader.ReadAsync(halt.Token);
@@ -165,7 +185,12 @@ internal sealed class BulkPuts(
     private async Task PutBatchAsync(List<OutgoingRecord> batch)
     {
         // A put carries a time to live. Each attempt computes it from the present time, so that a retry does not delay the expiry.
-        var now = client.Options.TimeProvider.UtcMs();
+        var (now, originMs) = ReadClock();
+        for (var i = 0; i < batch.Count; i++)
+        {
+            batch[i] = batch[i].FollowClock(originMs, now);
+        }
+
         var expiredCount = batch.RemoveAll(record => ReportIfExpired(record, now));
         Interlocked.Add(ref _expired, expiredCount);
         if (batch.Count == 0)
@@ -221,6 +246,13 @@ internal sealed class BulkPuts(
         {
             await Machine.Current.CancelAsync(halt);
         }
+    }
+
+    private (long NowMs, long OriginMs) ReadClock()
+    {
+        var time = client.Options.TimeProvider;
+        var nowMs = time.UtcMs();
+        return (nowMs, nowMs - time.MonotonicMs());
     }
 
     /// <summary>Returns whether a record has expired, and if so passes it to <see cref="LeftOut"/>.</summary>

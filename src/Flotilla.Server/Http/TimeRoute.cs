@@ -18,7 +18,8 @@ internal sealed class TimeRoute(RouteServices services)
         var page = await services.Served.ShardTime.ReadAsync(call);
         if (page.Code != ResultCode.Ok)
         {
-            var failure = new Answer(CommandResult.Of(page.Code), page.Shard, page.Leader, page.LeaderHttp, page.Detail);
+            // No failure is the caller's fault, so each is reported as an outage, which a client retries.
+            var failure = new Answer(CommandResult.Of(ResultCode.NoQuorum), page.Shard, page.Leader, page.LeaderHttp, page.Detail);
             await RecordAnswers.Failed(exchange, failure);
             return;
         }

@@ -1,6 +1,8 @@
 using Flotilla.Backup.Folders;
+using Flotilla.Backup.Transport;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Client;
+using Flotilla.Contracts;
 using Flotilla.Node;
 using Flotilla.Shards.Requests;
 
@@ -58,6 +60,34 @@ public sealed class Wrong_clocks
         await RunAsync(server, hoursAhead, "backup", folder);
         var name = BackupName.Parse(Path.GetFileName(Assert.Single(Directory.GetFiles(folder))))!;
         Assert.InRange((name.Begun - server.Clock.GetUtcNow()).Duration(), TimeSpan.Zero, TimeSpan.FromMinutes(1));
+    }
+
+    [Theory, InlineData(48), InlineData(-48)]
+    public async Task A_record_keeps_its_time_to_live_if_the_time_is_corrected_before_its_put_succeeds(int hours)
+    {
+        await using var server = await NodeProxy.StartAsync();
+        var clock = new WrongClock(server.Clock, TimeSpan.FromHours(hours));
+        server.Script = _ =>
+        {
+            var isFirst = clock.Ahead != TimeSpan.Zero;
+            clock.Ahead = TimeSpan.Zero;
+            return isFirst ? new Twist.Break(Apply: false) : null;
+        };
+        using var client = new FlotillaClient(new FlotillaClientOptions
+        {
+            Endpoints = [server.Address],
+            TimeProvider = clock,
+            ExactlyOnce = false,
+        });
+        using var halt = new CancellationTokenSource();
+        var budget = new RetryBudget(TimeSpan.FromMinutes(1), clock, static _ => { });
+        var puts = new BulkPuts(new ClientTransport(client), workers: 1, budget, static (_, _) => true, halt);
+        puts.Start();
+        await puts.AddAsync(new OutgoingRecord(Samples.Bytes("k"), Samples.Bytes("v"), clock.UtcMs() + HourMs));
+        await puts.CompleteAsync();
+
+        await RunAsync(server, 0, "backup", _file);
+        Assert.InRange((await Samples.ReadAsync(_file)).Records["k"].ExpiresAtMs - server.Clock.UtcMs(), HourMs - 9000, HourMs + 9000);
     }
 
     private static async Task<string> RunAsync(NodeProxy server, int hoursAhead, params string[] arguments)

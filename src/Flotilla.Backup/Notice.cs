@@ -1,5 +1,6 @@
 using Flotilla.Backup.Restoring;
 using Flotilla.Contracts.Http;
+using Flotilla.Contracts.Queues;
 
 namespace Flotilla.Backup;
 
@@ -30,6 +31,13 @@ internal abstract record Notice
 
     /// <summary>A problem that a restore has met while writing, such as an unavailable cluster or a refused collection.</summary>
     public sealed record RestoreProblem(string Text) : Notice;
+
+    /// <summary>A restore has dealt with the jobs and job IDs of a queue that are newer than the backup.</summary>
+    /// <param name="Queue">The queue.</param>
+    /// <param name="Kept">The jobs that remain as they were.</param>
+    /// <param name="DeadLetters">The jobs that became dead letters, because restored jobs enqueue them again.</param>
+    /// <param name="Ids">The IDs that were deleted, so that their jobs can be enqueued again.</param>
+    public sealed record QueueRolledBack(QueueKeys Queue, int Kept, int DeadLetters, int Ids) : Notice;
 
     /// <summary>A restore has finished or stopped writing records.</summary>
     public sealed record RecordsWritten(RestoreTotals Totals) : Notice;

@@ -145,6 +145,9 @@ public abstract record AtomicStep
         /// <summary>Gets the W3C <c>tracestate</c> of that span; null for none.</summary>
         public string? TraceState { get; init; }
 
+        /// <inheritdoc cref="Contracts.Queues.JobRecord.Origin"/>
+        internal string? Origin { get; init; }
+
         internal override BatchCommand Command => throw new InvalidOperationException("JobCommit replaces a job with plain steps.");
     }
 }

@@ -28,6 +28,7 @@ internal sealed class NewJob
         var record = new JobRecord(nowMs, step.Payload.Memory)
         {
             Id = step.Id,
+            Origin = step.Origin,
             TraceParent = step.TraceParent,
             TraceState = step.TraceState,
         };

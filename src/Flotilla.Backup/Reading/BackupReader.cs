@@ -258,7 +258,8 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection) : I
     /// </summary>
     private void Deliver(int image, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs)
     {
-        if (!HiddenRange.Contains(key))
+        var isHidden = HiddenRange.Contains(key);
+        if (!isHidden)
         {
             if (!selection.Has(key))
             {
@@ -269,7 +270,7 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection) : I
         }
 
         var slot = Slot.Of(key);
-        if (VerifiedCover!.ImageOf(slot) == image && VerifiedCover.HasRecords(slot))
+        if (VerifiedCover!.ImageOf(slot) == image && (!isHidden || VerifiedCover.HasRecords(slot)))
         {
             OnRecord?.Invoke(key, value, default, expiresAtMs);
         }

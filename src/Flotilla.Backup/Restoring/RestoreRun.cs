@@ -102,7 +102,7 @@ internal sealed class RestoreRun(RestoreOptions options, IReporter reporter, Tim
     private async Task<RestoreOutcome> WriteRecordsAsync(RestorePlan plan)
     {
         var backup = plan.Backup;
-        var restorer = new Restorer(plan, options, ReportProblem);
+        var restorer = new Restorer(plan, options, ReportProblem, reporter.Report);
         var started = time.GetTimestamp();
         var total = Math.Max(1, backup.Summary.Records);
         var restoring = Machine.Current.Pool.Run(() => restorer.RunAsync(stop));

@@ -1,5 +1,6 @@
 using Flotilla.Backup.Reading;
 using Flotilla.Backup.Rebuild;
+using Flotilla.Backup.Restoring.Queues;
 using Flotilla.Backup.Stores;
 using Flotilla.Backup.Transport;
 using Flotilla.Client;
@@ -19,7 +20,8 @@ namespace Flotilla.Backup.Restoring;
 /// <param name="plan">The cluster, the backup, and the records to leave out.</param>
 /// <param name="options">The selected records, the number of workers, and how long to retry.</param>
 /// <param name="warn">Called while the cluster is unavailable, and for each collection that it refuses.</param>
-internal sealed class Restorer(RestorePlan plan, RestoreOptions options, Action<string> warn)
+/// <param name="report">Learns what has become of the jobs that are newer than the backup.</param>
+internal sealed class Restorer(RestorePlan plan, RestoreOptions options, Action<string> warn, Action<Notice> report)
 {
     private readonly IClusterTransport _cluster = plan.Cluster;
     private readonly TimeProvider _time = plan.Cluster.Options.TimeProvider;
@@ -79,11 +81,7 @@ internal sealed class Restorer(RestorePlan plan, RestoreOptions options, Action<
             var mayOverwriteJobs = options.Overwrites && plan.Backup.Extremes.MayHaveJobs;
             if (mayOverwriteJobs)
             {
-                var movedJobs = new MovedJobs(plan, options.Selection, _budget);
-                if (!await movedJobs.TryDeleteAsync(halt.Token))
-                {
-                    return;
-                }
+                await new QueueRollback(plan, options.Selection, _budget, halt.Token).RunAsync(report);
             }
 
             await reader.ReadAsync(halt.Token);

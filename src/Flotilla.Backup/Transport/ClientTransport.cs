@@ -35,6 +35,10 @@ internal sealed class ClientTransport(FlotillaClient client) : IClusterTransport
         client.ListAsync(prefix, limit, cursor, cancel);
 
     /// <inheritdoc/>
+    public ValueTask<DocumentResult<QueuePrefixesDocument>> QueuePrefixesAsync(string under, CancellationToken cancel) =>
+        client.QueuePrefixesAsync(under, cancel);
+
+    /// <inheritdoc/>
     public ValueTask<DocumentResult<ChangeDocument>> RenewVersionsAsync(uint above, TimeSpan wait, CancellationToken cancel) =>
         client.RenewVersionsAsync(above, wait, cancel);
 

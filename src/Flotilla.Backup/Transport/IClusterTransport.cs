@@ -36,6 +36,9 @@ internal interface IClusterTransport : IDisposable
     ValueTask<DocumentResult<ListResponse>> ListAsync(
         ReadOnlyMemory<byte> prefix, int limit, string? cursor, CancellationToken cancel);
 
+    /// <inheritdoc cref="FlotillaQueues.QueuePrefixesAsync"/>
+    ValueTask<DocumentResult<QueuePrefixesDocument>> QueuePrefixesAsync(string under, CancellationToken cancel);
+
     /// <inheritdoc cref="FlotillaClient.RenewVersionsAsync"/>
     ValueTask<DocumentResult<ChangeDocument>> RenewVersionsAsync(uint above, TimeSpan wait, CancellationToken cancel);
 

@@ -47,6 +47,9 @@ internal sealed class BackupOutput(Invocation invocation) : IReporter
             case Notice.RestoreProblem problem:
                 error.WriteLine($"flotilla restore: {problem.Text}");
                 break;
+            case Notice.QueueRolledBack queue:
+                PrintQueue(queue);
+                break;
             case Notice.RecordsWritten written:
                 PrintTotals(written.Totals);
                 break;
@@ -79,6 +82,22 @@ internal sealed class BackupOutput(Invocation invocation) : IReporter
         invocation.Warn(
             $"the backup is larger than the free space in the quota for {QuotaGrid.NameOf(quota.Prefix)}. "
                 + $"If the quota fills up, it {effect}. Raise it with flotilla quota set");
+    }
+
+    private void PrintQueue(Notice.QueueRolledBack notice)
+    {
+        (int Count, string What)[] counts =
+        [
+            (notice.Kept, "jobs kept"),
+            (notice.DeadLetters, "follow-up jobs made dead letters, because the restored jobs enqueue them again"),
+            (notice.Ids, "job IDs deleted, so that their jobs can be enqueued again"),
+        ];
+        var error = invocation.Shell.Err;
+        error.WriteLine($"flotilla restore: the queue {Printable.Field(notice.Queue.Folder)} has changed since the backup");
+        foreach (var (count, what) in counts.Where(static entry => entry.Count > 0))
+        {
+            error.WriteLine(string.Create(CultureInfo.InvariantCulture, $"  newer {what}: {count:N0}"));
+        }
     }
 
     private void PrintTotals(RestoreTotals totals)

@@ -49,6 +49,9 @@ internal readonly record struct JobKey(JobState State, long AtMs, string Serial,
         _ => null,
     };
 
+    /// <summary>Whether a text has the form of a <see cref="Serial"/>.</summary>
+    public static bool IsSerial(ReadOnlySpan<char> text) => text.Length == SerialLength && !text.ContainsAnyExcept(HexDigits);
+
     /// <summary>Parses what <see cref="ToString"/> returns. Returns null for any other text.</summary>
     public static JobKey? Parse(ReadOnlySpan<char> text)
     {
@@ -65,7 +68,7 @@ internal readonly record struct JobKey(JobState State, long AtMs, string Serial,
         }
 
         var serial = fields.Slice(SerialStart, SerialLength);
-        if (serial.ContainsAnyExcept(HexDigits))
+        if (!IsSerial(serial))
         {
             return null;
         }

@@ -26,6 +26,12 @@ internal sealed record JobRecord(long EnqueuedAtMs, ReadOnlyMemory<byte> Payload
     /// <summary>The ID that the enqueuer chose; null for none.</summary>
     public string? Id { get; init; }
 
+    /// <summary>
+    /// For a job that a handler has enqueued in its transaction: the serial of the first job in that sequence of follow-up jobs. Otherwise
+    /// null. A restore recognizes by it the jobs that the restored jobs will enqueue again.
+    /// </summary>
+    public string? Origin { get; init; }
+
     /// <summary>The W3C <c>traceparent</c> of the enqueuer's span; null for none.</summary>
     public string? TraceParent { get; init; }
 
@@ -58,6 +64,7 @@ internal sealed record JobRecord(long EnqueuedAtMs, ReadOnlyMemory<byte> Payload
             writer.WriteNumber("format"u8, Format);
             writer.WriteNumber("enqueuedAtMs"u8, EnqueuedAtMs);
             WriteIfSet(writer, "id"u8, Id);
+            WriteIfSet(writer, "origin"u8, Origin);
             WriteIfSet(writer, "traceParent"u8, TraceParent);
             WriteIfSet(writer, "traceState"u8, TraceState);
             WriteIfSet(writer, "error"u8, Error);
@@ -100,6 +107,7 @@ internal sealed record JobRecord(long EnqueuedAtMs, ReadOnlyMemory<byte> Payload
             {
                 "enqueuedAtMs" => job with { EnqueuedAtMs = reader.GetInt64() },
                 "id" => job with { Id = reader.GetString() },
+                "origin" when reader.GetString() is { } origin && JobKey.IsSerial(origin) => job with { Origin = origin },
                 "traceParent" => job with { TraceParent = reader.GetString() },
                 "traceState" => job with { TraceState = reader.GetString() },
                 "error" => job with { Error = reader.GetString() },

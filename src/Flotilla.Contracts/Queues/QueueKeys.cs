@@ -121,6 +121,9 @@ internal sealed record QueueKeys
     /// <summary>The key of the record which shows that a job with this ID was enqueued recently.</summary>
     public string KeyOfId(string id) => $"{Folder}id/{id}";
 
+    /// <summary>Whether a key is one that <see cref="KeyOfId"/> returns.</summary>
+    public bool IsKeyOfId(string key) => key.StartsWith(KeyOfId(""), StringComparison.Ordinal);
+
     /// <summary>Parses the key of one of this queue's jobs. Returns null for any other key.</summary>
     public JobKey? JobOf(ReadOnlySpan<char> key) =>
         key.StartsWith(Folder, StringComparison.Ordinal) ? JobKey.Parse(key[Folder.Length..]) : null;

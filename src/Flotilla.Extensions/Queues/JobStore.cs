@@ -17,6 +17,9 @@ internal sealed record StoredJob(JobKey Key, FlotillaBytes Value, RecordVersion 
 {
     /// <summary>The ID that the enqueuer chose, or else the job's serial.</summary>
     public string Id => JobRecord.Decode(Value.Memory)?.Id ?? Key.Serial;
+
+    /// <summary>The <see cref="JobRecord.Origin"/> of the jobs that this job's handler enqueues.</summary>
+    public string Origin => JobRecord.Decode(Value.Memory)?.Origin ?? Key.Serial;
 }
 
 /// <summary>Jobs of one state in key order, and whether more follow.</summary>
@@ -103,7 +106,9 @@ internal sealed class JobStore(FlotillaDatabase database, QueueKeys keys)
     {
         // The fence comes first, so that the result names it if several checks fail.
         var fence = new AtomicStep.Check(keys.KeyOf(job.Key), job.Version);
-        AtomicStep[] steps = [fence, .. batch.Steps, new AtomicStep.Delete(fence.Key)];
+        var origin = batch.Steps.Any(static step => step is AtomicStep.Enqueue) ? job.Origin : null;
+        var ownSteps = batch.Steps.Select(step => step is AtomicStep.Enqueue followUp ? followUp with { Origin = origin } : step);
+        AtomicStep[] steps = [fence, .. ownSteps, new AtomicStep.Delete(fence.Key)];
         var result = await database.CommitAsync(steps, waitsForCapacity: false, cancel);
         return result.FailedCheck == fence ? null : result;
     }

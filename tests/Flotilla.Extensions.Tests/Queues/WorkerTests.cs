@@ -28,6 +28,22 @@ public sealed class WorkerTests(SharedCluster shared) : QueueTest(shared)
     }
 
     [Fact]
+    public async Task Follow_up_jobs_name_the_first_job_of_their_sequence_as_their_origin()
+    {
+        await Db.EnqueueAsync(Emails, "first");
+        await using var app = await StartAsync((job, tx, _) =>
+        {
+            var isFirst = job.Payload == "first";
+            tx.Enqueue(Emails, isFirst ? "second" : "third", isFirst ? TimeSpan.Zero : TimeSpan.FromDays(1));
+            return Task.CompletedTask;
+        });
+        await UntilAsync(JobState.Delayed, 1);
+
+        var third = await Db.ScanAsync(Folder + "delayed/").SingleAsync();
+        Assert.Contains($"\"origin\":\"{app.Calls[0].Id}\"", third.Value.ToString(), StringComparison.Ordinal);
+    }
+
+    [Fact]
     public async Task Several_workers_share_a_backlog_and_call_a_handler_once_for_each_job()
     {
         await using var first = await StartAsync();

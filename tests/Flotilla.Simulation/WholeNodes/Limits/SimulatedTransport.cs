@@ -112,6 +112,9 @@ internal sealed class SimulatedTransport(WholeRun run) : IClusterTransport
     public ValueTask<DocumentResult<ChangeDocument>> SetKeyspaceEventsAsync(string classes, CancellationToken cancel) =>
         throw OnlyRecords();
 
+    public ValueTask<DocumentResult<QueuePrefixesDocument>> QueuePrefixesAsync(string under, CancellationToken cancel) =>
+        throw new NotSupportedException("The simulator restores no job queues.");
+
     public void Dispose()
     {
         // Each request closes its own connection.

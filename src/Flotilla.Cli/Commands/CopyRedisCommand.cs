@@ -99,31 +99,35 @@ internal sealed class CopyRedisCommand : CliCommand
         var tls = ReadCertificates(invocation, url);
         var progressPath = invocation.TryGet(ProgressFile, out var given) ? given
             : $"redis-{url.Address.Host}-{url.Address.Port}-{url.Database}.flotilla-progress";
-        var retries = new CopyRetries(invocation.Shell, invocation.Get(GiveUpAfter));
+        var clientOptions = CommonFlags.ClientOptions(invocation);
+        await using var time = new ClusterTime(clientOptions, invocation.Warn);
+        var retries = new CopyRetries(invocation.Shell, invocation.Get(GiveUpAfter)) { Time = time };
 
         // No idempotency keys, as in `load`, because writing the same value twice is harmless.
-        var options = BulkPuts.Options(CommonFlags.ClientOptions(invocation), KeyWriter.Workers) with { ExactlyOnce = false };
+        var options = BulkPuts.Options(clientOptions, KeyWriter.Workers) with { ExactlyOnce = false, TimeProvider = time };
         using var client = new FlotillaClient(options);
-        if (await client.StatusAsync(retries.Stop) is { Document: null } status)
+        var status = await client.StatusAsync(retries.Stop);
+        if (status.Document is not { ClusterId: var clusterId })
         {
             return CommonFlags.Explain(invocation, status.Outcome, status.Error);
         }
 
         if (invocation.Get(Follow))
         {
-            return await FollowAsync(invocation, url, tls, client, retries);
+            return await FollowAsync(invocation, url, NewSource, client, time, retries);
         }
 
         var into = invocation.Get(Into) is { } database ? $" as database {database.Name}" : "";
         var copyName = $"{url} {invocation.Get(Match)}{into}";
-        var attempts = new CopyAttempts(invocation, client, retries, copyName, progressPath);
+        var attempts = new CopyAttempts(invocation, client, retries, () => NewSource(url, retries), copyName, progressPath);
 
         // The loop repeats only if Redis restarts, because a restart invalidates the cursor of the scan.
         while (true)
         {
-            using var source = NewSource(invocation, url, tls, retries);
+            using var source = NewSource(url, retries);
             try
             {
+                await retries.ReadAsync(() => time.StartAsync(retries.Stop));
                 await source.OpenAsync();
                 return Report(invocation, await attempts.CopyAndCompareAsync(source));
             }
@@ -145,6 +149,14 @@ internal sealed class CopyRedisCommand : CliCommand
                 return problem is CopyException failure ? ExitCode.Of(failure.Kind) : ExitCode.Interrupted;
             }
         }
+
+        RedisSource NewSource(RedisUrl server, CopyRetries retriesOfSource) => new(
+            server, Encoding.UTF8.GetBytes(invocation.Get(Match)), invocation.Get(Into),
+            address => new RedisLink(address, tls, invocation.Get(RedisTimeout), retriesOfSource))
+        {
+            ExpectsNewKeys = invocation.Get(Follow),
+            TargetClusterId = clusterId,
+        };
     }
 
     private static void CheckCombinations(Invocation invocation)
@@ -173,21 +185,15 @@ internal sealed class CopyRedisCommand : CliCommand
         }
     }
 
-    private static RedisSource NewSource(Invocation invocation, RedisUrl url, Credentials? tls, CopyRetries retries) => new(
-        url, Encoding.UTF8.GetBytes(invocation.Get(Match)), invocation.Get(Into),
-        address => new RedisLink(address, tls, invocation.Get(RedisTimeout), retries))
-    {
-        ExpectsNewKeys = invocation.Get(Follow),
-    };
-
     private static async Task<int> FollowAsync(
-        Invocation invocation, RedisUrl url, Credentials? tls, FlotillaClient client, CopyRetries retries)
+        Invocation invocation, RedisUrl url, Func<RedisUrl, CopyRetries, RedisSource> newSource, FlotillaClient client, ClusterTime time,
+        CopyRetries retries)
     {
         var follower = new Follower(url, new FollowOptions
         {
             Shell = invocation.Shell,
             Client = client,
-            NewSource = (server, retriesOfSource) => NewSource(invocation, server, tls, retriesOfSource),
+            NewSource = newSource,
             MayOverwrite = invocation.Get(Force),
             MaxKeyBytes = invocation.Get(MaxKey),
             MaxValueBytes = invocation.Get(MaxValue),
@@ -198,6 +204,7 @@ internal sealed class CopyRedisCommand : CliCommand
         });
         try
         {
+            await retries.ReadAsync(() => time.StartAsync(retries.Stop));
             return Report(invocation, await follower.RunAsync());
         }
         catch (Exception problem) when (problem is CopyException or OperationCanceledException)
@@ -265,7 +272,7 @@ internal sealed class CopyRedisCommand : CliCommand
             if (report.Verdict is null)
             {
                 var deleted = report.Deleted > 0 ? $", deleted {report.Deleted:N0} that only Flotilla had" : "";
-                output.WriteLine($"compared {report.Compared:N0} keys{deleted}");
+                output.WriteLine($"compared {Findings.ShowCount(report.Compared)}{deleted}");
             }
 
             // An inconclusive check has counted nothing, and "differences: 0" would suggest that both sides are equal.
@@ -273,6 +280,11 @@ internal sealed class CopyRedisCommand : CliCommand
             {
                 PrintFindings(output, "differences", report.Differences);
                 PrintFindings(output, "can't be copied", report.NotCopied);
+            }
+
+            foreach (var warning in report.Warnings)
+            {
+                output.WriteLine($"warning: {warning}");
             }
 
             if (report.Verdict is { } verdict)
@@ -302,7 +314,8 @@ internal sealed class CopyRedisCommand : CliCommand
     // Copies and compares, and remembers how far earlier attempts got. Each restart of Redis causes another attempt. `copyName` identifies
     // this copy in the progress file.
     private sealed class CopyAttempts(
-        Invocation invocation, FlotillaClient client, CopyRetries retries, string copyName, string progressPath)
+        Invocation invocation, FlotillaClient client, CopyRetries retries, Func<RedisSource> newSource, string copyName,
+        string progressPath)
     {
         private Copier? _copier;
         private bool _hasCopied;
@@ -335,13 +348,42 @@ internal sealed class CopyRedisCommand : CliCommand
                 await _copier.RunAsync(copyName, progressPath, mayOverwrite, isFinal: invocation.Get(DeleteExtra));
                 _hasCopied = true;
                 var seconds = invocation.Shell.Time.GetElapsedTime(started).TotalSeconds;
-                await invocation.Shell.Err.WriteLineAsync($"copied {_copier.Copied:N0} keys in {seconds:0.0} s");
+                await invocation.Shell.Err.WriteLineAsync($"copied {Findings.ShowCount(_copier.Copied)} in {seconds:0.0} s");
             }
 
+            var target = await TargetState.ReadAsync(client, source, retries);
             var comparison = new Comparison(source, reader, client, retries, (long)invocation.Get(Tolerance).TotalMilliseconds);
             await comparison.RunAsync(invocation.Get(DeleteExtra));
+            var warnings = await ReadBackAsync(source, target, comparison);
             return new CopyReport(
-                _copier?.Copied ?? 0, comparison.Deleted, comparison.Compared, comparison.Differences.All, comparison.NotCopied.All);
+                _copier?.Copied ?? 0, comparison.Deleted, comparison.Compared, comparison.Differences.All, comparison.NotCopied.All)
+            {
+                Warnings = warnings,
+            };
+        }
+
+        // A comparison can take hours. So this checks over new connections that the addresses still lead to the servers that were compared,
+        // and that neither side has gained or lost keys meanwhile. It adds its findings to the comparison, and returns the warnings.
+        private async Task<List<string>> ReadBackAsync(RedisSource compared, TargetState targetBefore, Comparison comparison)
+        {
+            using var source = newSource();
+            await source.OpenAsync();
+            await compared.CheckSameDataAsync(source);
+            using var newClient = new FlotillaClient(client.Options);
+            var target = await TargetState.ReadAsync(newClient, source, retries);
+            target.ThrowIfOtherCluster(targetBefore);
+            if (target.FindLossSince(targetBefore) is { } loss)
+            {
+                throw new CopyException($"the comparison is out of date: {loss}", FailureKind.Unavailable);
+            }
+
+            if (comparison.Differences.Keys == 0 && target.ReportEvictions(targetBefore, comparison.NotCopied).Count == 0)
+            {
+                var counts = new KeyCounts(source, newClient, retries) { RefusedIn = comparison.RefusedIn, MayHaveExpired = true };
+                await counts.CompareAsync(comparison.Differences);
+            }
+
+            return await MissingFeatures.FindWarningsAsync(source, hasEvictingQuota: target.Caches.Count > 0);
         }
     }
 }

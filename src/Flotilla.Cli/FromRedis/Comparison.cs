@@ -1,16 +1,13 @@
-using Flotilla.Backup;
 using Flotilla.Backup.Rebuild;
 using Flotilla.Client;
-using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
 using Flotilla.Redis;
-using Flotilla.Server.Requests;
 
 namespace Flotilla.Cli.FromRedis;
 
 /// <summary>
-/// Compares Flotilla with a Redis in two scans, so that neither side's keys must fit in memory. The scan of Flotilla finds extra records
-/// and differing expiry times, which only listings show. The scan of Redis finds missing keys and differing values.
+/// Compares Flotilla with a Redis in two scans, so that neither side's keys must fit in memory. The scan of Flotilla finds extra records.
+/// The scan of Redis finds missing keys, and differing values and expiry times. An instance runs once.
 /// </summary>
 /// <param name="source">The Redis.</param>
 /// <param name="reader">Reads its keys.</param>
@@ -21,7 +18,11 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
 {
     private const string ExtraReason = "only in Flotilla";
     private const string NotDeletedReason = "only in Flotilla, and not deleted since their database is empty in Redis";
+    private const int MinSampleOfLink = 50;
+    private static readonly TimeSpan SampleTime = TimeSpan.FromSeconds(2);
 
+    private readonly KeyComparison _values = new(source, reader, client, retries, toleranceMs);
+    private readonly Dictionary<int, long> _refused = [];
     private long _listed;
     private long _compared;
 
@@ -40,7 +41,8 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
     /// <summary>Takes the keys that differ or can't be copied, which are then not reported; null to report them.</summary>
     public IRepairs? Repairs { get; init; }
 
-    private long Now => retries.Time.UtcMs();
+    /// <summary>The number of keys of a database that Flotilla lacks because they can't be copied.</summary>
+    public long RefusedIn(int database) => _refused.GetValueOrDefault(database);
 
     /// <summary>Compares. With <paramref name="deletesExtra"/> it deletes the matching records that Redis does not have.</summary>
     public async Task RunAsync(bool deletesExtra)
@@ -58,7 +60,7 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
         }
 
         // The number of matching keys is known only if the pattern matches all keys.
-        var total = source.Match is [(byte)'*'] ? keys : 0;
+        var total = source.MatchesAll ? keys : 0;
         await retries.ShowAsync("comparing keys", total, () => Interlocked.Read(ref _listed), async () =>
         {
             foreach (var database in source.Databases)
@@ -71,51 +73,64 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
         await source.WarnAsync();
     }
 
-    /// <summary>Whether a collection in Flotilla has the digest that was computed for the collection in Redis.</summary>
-    public static async Task<bool> HasSameElementsAsync(
-        CollectionSource inFlotilla, CollectionSource inRedis, UInt128 digestInRedis, CopyRetries retries)
+    /// <summary>
+    /// Compares some keys instead of all, for a limited time. The order of <c>SCAN</c> has nothing to do with the names or the ages of
+    /// keys, so its first keys are a random sample. A large collection is compared by its length.
+    /// </summary>
+    /// <param name="maxKeys">About how many keys of Redis to compare, unless the time runs out first.</param>
+    /// <param name="isExcused">Whether a record is already known to differ, by its key.</param>
+    public async Task SampleAsync(int maxKeys, Func<byte[], bool> isExcused)
     {
-        try
+        var keysPerLink = Math.Max(MinSampleOfLink, maxKeys / source.Links.Count);
+        foreach (var link in source.Links)
         {
-            return (await inFlotilla.DigestAsync()).Digest == digestInRedis;
+            var started = retries.Time.GetTimestamp();
+            var target = Compared + keysPerLink;
+            await foreach (var group in ReadSampleAsync(link, Math.Min(keysPerLink, RedisSource.PageKeys)))
+            {
+                var keys = group.FindAll(key => key.Refusal is null && !isExcused(source.RecordKeyOf(link.Database, key.Key)));
+                foreach (var mismatch in await _values.CompareQuicklyAsync(link, keys))
+                {
+                    Report(Differences, mismatch.Reason, link.Database, mismatch.Key);
+                }
+
+                _compared += keys.Count;
+                if (Compared >= target || retries.Time.GetElapsedTime(started) >= SampleTime / source.Links.Count)
+                {
+                    break;
+                }
+            }
         }
-        catch (CopyException refusal) when (inFlotilla.Type == RecordType.Stream && refusal.Kind == FailureKind.Permanent)
+
+        foreach (var database in source.Databases)
         {
-            // No command lists a stream's consumers page by page, so Flotilla may refuse the reply as too large. Compare again, and only
-            // count the consumers. If the refusal had another reason, the second attempt throws it again.
-            var ours = await (inFlotilla with { CountsConsumers = true }).DigestAsync();
-            var theirs = await (inRedis with { CountsConsumers = true }).DigestAsync();
-            retries.Say(
-                $"{Findings.Show(inFlotilla.Key)} has too many consumers to list, so those without pending entries are only counted");
-            return ours.Digest == theirs.Digest;
+            await WalkFlotillaAsync(database, isEmpty: !source.Has(database), deletesExtra: false, maxPages: 1);
         }
     }
 
-    private static bool IsSame(ReadOnlyMemory<byte> first, ReadOnlyMemory<byte> second)
+    // Also returns an empty group for each page, so that the caller can stop a scan in which no key matches.
+    private async IAsyncEnumerable<List<SourceKey>> ReadSampleAsync(RedisLink link, int pageKeys)
     {
-        if (first.Span.SequenceEqual(second.Span))
+        var cursor = "0";
+        do
         {
-            return true;
-        }
+            (cursor, var keys) = await RedisSource.ScanPageAsync(link, cursor, source.Match, pageKeys);
+            await foreach (var group in reader.ReadAsync(link, keys, skipsLargeHashes: true))
+            {
+                yield return group;
+            }
 
-        // Equal hashes may differ in their bytes, because Redis returns the fields of a large hash in an order of its own.
-        if (HashValue.Read(first) is not { } firstHash || HashValue.Read(second) is not { } secondHash)
-        {
-            return false;
+            yield return [];
         }
-
-        return firstHash.Count == secondHash.Count
-            && firstHash.Fields.All(field => secondHash.Find(field.Name) is { } value && value.Span.SequenceEqual(field.Value.Span));
+        while (cursor is not "0");
     }
 
-    // The names of Flotilla's other forms of a hash begin with "hash-".
-    private static RecordType TypeOf(BatchResult record) => KeyReader.TypeOf(record.Type?.Split('-')[0]);
-
-    private async Task WalkFlotillaAsync(int database, bool isEmpty, bool deletesExtra)
+    private async Task WalkFlotillaAsync(int database, bool isEmpty, bool deletesExtra, long maxPages = long.MaxValue)
     {
         var prefix = source.PrefixOf(database);
         var matching = RedisDatabase.KeyOf(prefix, Glob.PrefixOf(source.Match));
         string? cursor = null;
+        var pages = 0L;
         do
         {
             var page = await retries.ReadAsync(() => client.ListAsync(matching, 1000, cursor, retries.Stop));
@@ -132,18 +147,9 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
                     ? ofServer.Select(static _ => KeyReader.Absent)
                     : await KeyReader.ExpiriesAsync(server, ofServer.Select(record => record.Key[prefix.Length..]));
                 var toDelete = new List<(byte[] Key, RecordDocument Item)>();
-                foreach (var (record, expiryInRedis) in ofServer.Zip(expiriesInRedis))
+                foreach (var (record, _) in ofServer.Zip(expiriesInRedis).Where(static pair => pair.Second == KeyReader.Absent))
                 {
-                    var expiryInFlotilla = record.Item.ExpiresAtMs ?? 0;
-                    var isInRedis = expiryInRedis != KeyReader.Absent;
-                    if (isInRedis)
-                    {
-                        if (!IsSameExpiry(expiryInFlotilla, expiryInRedis))
-                        {
-                            Report(Differences, "other expiry", database, record.Key[prefix.Length..]);
-                        }
-                    }
-                    else if (Repairs?.MayDeleteIn(database) == true)
+                    if (Repairs?.MayDeleteIn(database) == true)
                     {
                         Repairs.Repair(record.Key[prefix.Length..]);
                     }
@@ -151,7 +157,7 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
                     {
                         toDelete.Add(record);
                     }
-                    else if (!ExpiresSoon(expiryInFlotilla))
+                    else if (!_values.ExpiresSoon(record.Item.ExpiresAtMs ?? 0))
                     {
                         Differences.Add(deletesExtra || Repairs is not null ? NotDeletedReason : ExtraReason, record.Key);
                     }
@@ -162,15 +168,17 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
 
             Interlocked.Add(ref _listed, page.Items.Count);
             cursor = page.Cursor;
+            pages++;
             await WaitForRepairsAsync();
         }
-        while (cursor is not null);
+        while (cursor is not null && pages < maxPages);
     }
 
     // A record is not deleted if it was written after it was listed.
     private async Task DeleteAsync(List<(byte[] Key, RecordDocument Item)> extra)
     {
-        var results = await SendAsync(extra.ConvertAll(record => BatchCommand.Delete(record.Key, record.Item.Version)));
+        var deletes = extra.ConvertAll(static record => BatchCommand.Delete(record.Key, record.Item.Version));
+        var results = extra.Count == 0 ? [] : await retries.BatchAsync(() => client.BatchAsync(deletes, cancel: retries.Stop));
         foreach (var (record, result) in extra.Zip(results))
         {
             var wasRewritten = result is { Outcome: CallOutcome.VersionMismatch, Version: not null };
@@ -191,94 +199,27 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
         {
             await foreach (var group in reader.ReadAsync(master, keys))
             {
-                foreach (var (loss, key) in await KeyReader.LossesAsync(master, group))
+                Repairs?.NoteRead(master.Database, group);
+                foreach (var (loss, key) in await Losses.FindAsync(master, group, retries.Stop))
                 {
-                    Report(NotCopied, loss, master.Database, key);
+                    Report(NotCopied, loss, master.Database, key.Key);
                 }
 
-                foreach (var stream in group.Where(static key => key.Type == RecordType.Stream))
+                // Also compare keys whose values can't be copied, because an earlier copy may have left a value. A repair is harmless even
+                // if a key is missing only because it has expired a little earlier in Flotilla.
+                var valid = group.FindAll(key => reader.KeyRefusal(master, key.Key) is null);
+                var mismatches = await _values.CompareAsync(master, valid, reportsExpired: Repairs is not null);
+                foreach (var mismatch in mismatches)
                 {
-                    Repairs?.NoteStream(master.Database, stream.Key);
+                    Report(mismatch.IsRefusal ? NotCopied : Differences, mismatch.Reason, master.Database, mismatch.Key);
                 }
 
-                // Also compare keys whose values can't be copied, because an earlier copy may have left a value.
-                await CompareAsync(master, group.FindAll(key => reader.KeyRefusal(master, key.Key) is null));
+                var refused = group.Count(static key => key.Refusal is not null) + mismatches.Count(static mismatch => mismatch.IsRefusal);
+                _refused[master.Database] = RefusedIn(master.Database) + refused;
                 Interlocked.Add(ref _compared, group.Count);
                 await WaitForRepairsAsync();
             }
         }
-    }
-
-    private async Task CompareAsync(RedisLink master, List<SourceKey> keys)
-    {
-        // Collections and large hashes are compared afterwards, page by page. All other values are compared at once.
-        var paged = new Dictionary<SourceKey, BatchResult>();
-        var records = await SendAsync(keys.ConvertAll(key => BatchCommand.Get(RecordKeyOf(master, key.Key))));
-        foreach (var (key, record) in keys.Zip(records))
-        {
-            if (key.IsCollection || (key.Type == RecordType.Hash && record.Type is ShownValue.LargeHash))
-            {
-                paged[key] = record;
-                continue;
-            }
-
-            var storedValue = new ShownValue(record.Value, record.Type).ToStored();
-            if (DifferenceOf(key, record, IsSame(key.Value, storedValue)) is { } difference)
-            {
-                Report(Differences, difference, master.Database, key.Key);
-            }
-        }
-
-        await SharedLink.ForEachAsync(master, paged.Keys, CompareElementsAsync, retries.Stop);
-
-        async ValueTask CompareElementsAsync(SourceKey key, CollectionSource inRedis, CancellationToken stop)
-        {
-            var record = paged[key];
-            var name = RecordKeyOf(master, key.Key);
-            var (digest, longestBytes) = await inRedis.DigestAsync();
-            var inFlotilla = new ClusterCollections(client.SendRedisAsync, retries.NewBudget("read")).Open(key.Type, name, stop);
-
-            // A digest of 0 means that the key has no elements in Redis any more, so nothing is left to compare.
-            var isSame = TypeOf(record) == key.Type ? await HasSameElementsAsync(inFlotilla, inRedis, digest, retries) : digest == 0;
-            if (isSame)
-            {
-                return;
-            }
-
-            if (reader.ValueRefusal(longestBytes) is { } refusal)
-            {
-                Report(NotCopied, refusal, master.Database, key.Key);
-                key = key with { Refusal = refusal };
-            }
-
-            if (DifferenceOf(key, record, isSame: false) is { } difference)
-            {
-                Report(Differences, difference, master.Database, key.Key);
-            }
-        }
-    }
-
-    /// <summary>Says how Flotilla's record differs from the key in Redis. Null if there is nothing to report.</summary>
-    private string? DifferenceOf(SourceKey key, BatchResult record, bool isSame)
-    {
-        if (record.Outcome == CallOutcome.NotFound)
-        {
-            // A repair is harmless even if the key is missing only because it has expired a little earlier in Flotilla.
-            var mayHaveExpired = Repairs is null && ExpiresSoon(key.ExpiresAtMs);
-            return key.Refusal is null && !mayHaveExpired ? "missing in Flotilla" : null;
-        }
-
-        if (key.Refusal is not null)
-        {
-            return "stale in Flotilla, and can't be copied";
-        }
-
-        if (key.Type != TypeOf(record))
-        {
-            return "other type";
-        }
-
-        return isSame ? null : "other value";
     }
 
     private void Report(Findings findings, string reason, int database, byte[] key)
@@ -294,14 +235,4 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
     }
 
     private Task WaitForRepairsAsync() => Repairs?.WaitForCapacityAsync() ?? Task.CompletedTask;
-
-    private byte[] RecordKeyOf(RedisLink master, byte[] key) => source.RecordKeyOf(master.Database, key);
-
-    private bool ExpiresSoon(long expiresAtMs) => expiresAtMs != 0 && expiresAtMs <= Now + toleranceMs;
-
-    // 0 means that the key never expires.
-    private bool IsSameExpiry(long first, long second) => (first == 0) == (second == 0) && Math.Abs(first - second) <= toleranceMs;
-
-    private async Task<IReadOnlyList<BatchResult>> SendAsync(List<BatchCommand> commands) =>
-        commands.Count == 0 ? [] : await retries.BatchAsync(() => client.BatchAsync(commands, cancel: retries.Stop));
 }

@@ -49,7 +49,7 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
         else if (earlier?.Copy == copyId && earlier.Layout == source.Layout)
         {
             progress = earlier;
-            retries.Say($"continues after {earlier.Position.Keys:N0} keys (remove {path} to start over)");
+            retries.Say($"continues after {Findings.ShowCount(earlier.Position.Keys)} (remove {path} to start over)");
         }
         else if (earlier is not null)
         {
@@ -59,7 +59,7 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
 
         _keysRead = progress.Position.Keys;
         var allKeys = await source.CountAsync();
-        var total = source.Match is [(byte)'*'] ? allKeys : 0; // How many keys match any other pattern is unknown.
+        var total = source.MatchesAll ? allKeys : 0; // How many keys match any other pattern is unknown.
         await retries.ShowAsync("copying", total, () => Interlocked.Read(ref _keysRead), async () =>
         {
             await using var pages = source.ScanAsync(progress.Position).GetAsyncEnumerator(CancellationToken.None);

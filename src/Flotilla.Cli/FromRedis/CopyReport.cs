@@ -9,7 +9,11 @@ namespace Flotilla.Cli.FromRedis;
 /// <param name="Verdict">The result of <c>--follow</c>; null without that flag.</param>
 internal sealed record CopyReport(
     long Copied, long Deleted, long Compared, IReadOnlyList<Finding> Differences, IReadOnlyList<Finding> NotCopied,
-    SwitchVerdict? Verdict = null);
+    SwitchVerdict? Verdict = null)
+{
+    /// <summary>The commands and settings that Redis uses and Flotilla lacks.</summary>
+    public IReadOnlyList<string> Warnings { get; init; } = [];
+}
 
 /// <summary>Whether applications can switch from Redis to Flotilla without losing a write.</summary>
 /// <param name="Safe">True if they can, apart from the keys that can't be copied.</param>

@@ -16,8 +16,8 @@ internal sealed class CopyRetries(Shell shell, TimeSpan giveUpAfter)
     /// <summary>Ends all work that uses these retries. By default, Ctrl-C cancels it.</summary>
     public CancellationToken Stop { get; init; } = shell.Stop;
 
-    /// <summary>The clock.</summary>
-    public TimeProvider Time => shell.Time;
+    /// <summary>The clock. The command makes it the <see cref="ClusterTime"/>, by which Flotilla's records expire.</summary>
+    public TimeProvider Time { get; init; } = shell.Time;
 
     /// <summary>Prints a line. Thread-safe.</summary>
     public void Say(string message) => _line.Say($"flotilla copy-redis: {message}");

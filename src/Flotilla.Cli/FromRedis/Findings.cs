@@ -19,6 +19,12 @@ internal sealed class Findings
     /// <summary>All findings, sorted by reason.</summary>
     public IReadOnlyList<Finding> All => [.. _found.Values];
 
+    /// <summary>The number of keys in all findings.</summary>
+    public long Keys => _found.Values.Sum(static finding => finding.Keys);
+
+    /// <summary>A number of keys as messages show it, such as "1 key" or "2,000 keys".</summary>
+    public static string ShowCount(long keys) => keys == 1 ? "1 key" : $"{keys:N0} keys";
+
     /// <summary>A key as messages show it.</summary>
     public static string Show(byte[] key)
     {

@@ -9,8 +9,8 @@ internal interface IRepairs
     /// <summary>Takes a key that differs, or that can't be copied.</summary>
     void Repair(byte[] key);
 
-    /// <summary>Takes the key of a stream, whether it differs or not.</summary>
-    void NoteStream(int database, byte[] key);
+    /// <summary>Takes the keys that were read, whether they differ or not.</summary>
+    void NoteRead(int database, List<SourceKey> keys);
 
     /// <summary>Waits while too many keys wait for their repair.</summary>
     Task WaitForCapacityAsync();

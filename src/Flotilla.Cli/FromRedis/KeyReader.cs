@@ -1,8 +1,6 @@
 using System.Text;
-using Flotilla.Backup.Rebuild;
 using Flotilla.Contracts;
 using Flotilla.Redis;
-using Flotilla.Server.Requests;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Cli.FromRedis;
@@ -10,13 +8,13 @@ namespace Flotilla.Cli.FromRedis;
 /// <summary>A key of Redis as a record of Flotilla.</summary>
 /// <param name="Key">The key.</param>
 /// <param name="Value">The value. A hash is in Flotilla's encoding. Empty for a collection.</param>
-/// <param name="ExpiresAtMs">When the key expires, in milliseconds since 1970 by this machine's clock; 0 for never.</param>
+/// <param name="ExpiresAtMs">When the key expires, in milliseconds since 1970 by the clock of Flotilla's shards; 0 for never.</param>
 /// <param name="Refusal">Why the key can't be copied, in which case it has no value here; otherwise null.</param>
 /// <param name="Type">The key's type.</param>
 internal sealed record SourceKey(byte[] Key, byte[] Value, long ExpiresAtMs = 0, string? Refusal = null, RecordType Type = default)
 {
     /// <summary>Whether the key is a collection, whose elements must still be read.</summary>
-    public bool IsCollection => Type != RecordType.String && Value.Length == 0;
+    public bool IsCollection => Refusal is null && Type != RecordType.String && Value.Length == 0;
 }
 
 /// <summary>
@@ -32,7 +30,6 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
     /// <summary>The time of expiry of a key that does not exist.</summary>
     public const long Absent = -1;
 
-    private const string FieldsExpire = "hashes whose fields lose their expiry";
     private const int GroupBytes = 1 << 20;
     private const int GroupFields = 10_000;
     private static readonly byte[][] AllFields = RedisLink.Command("SAMPLES 0");
@@ -40,15 +37,13 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
     /// <summary>Flotilla's longest key.</summary>
     public int MaxKeyBytes => int.CreateSaturating(maxKeyBytes);
 
-    /// <summary>Whether to refuse a key of the sharded database that Flotilla would take for a key of another database.</summary>
-    public bool RefusesDatabasePrefixes { get; init; }
-
     /// <summary>The type that has this name in Redis; a string for any other name.</summary>
     public static RecordType TypeOf(string? name) => Array.Find(Enum.GetValues<RecordType>(), type => RecordTypes.NameOf(type) == name);
 
     /// <summary>When keys expire, as <see cref="SourceKey.ExpiresAtMs"/>, or <see cref="Absent"/>.</summary>
     public static async Task<long[]> ExpiriesAsync(RedisLink link, IEnumerable<byte[]> keys)
     {
+        // A time to live does not depend on the clock of Redis, which may differ from Flotilla's.
         var timesToLive = await link.CallAsync([.. keys.Select(static key => RedisLink.Command("PTTL", key))]);
         var now = link.Time.UtcMs();
         return Array.ConvertAll(timesToLive, ms => ms.Integer switch
@@ -60,42 +55,36 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
         });
     }
 
-    /// <summary>
-    /// What applications would lose in Flotilla: keys that can't be copied, and features of copied keys that do not work.
-    /// </summary>
-    public static async Task<List<(string Loss, byte[] Key)>> LossesAsync(RedisLink link, List<SourceKey> keys)
+    /// <summary>The number of elements of each collection, except where the server refuses to tell.</summary>
+    public static async Task<Dictionary<SourceKey, long>> LengthsAsync(RedisLink link, IEnumerable<SourceKey> collections)
     {
-        var losses = new List<(string, byte[])>();
-        var hashes = new List<(byte[] Key, ReadOnlyMemory<byte>[] Names)>();
-        foreach (var key in keys)
+        var lengths = new Dictionary<SourceKey, long>();
+        foreach (var ofType in collections.GroupBy(static key => key.Type))
         {
-            if (key.Refusal is { } refusal)
+            var command = ofType.Key switch
             {
-                losses.Add((refusal, key.Key));
-            }
-            else if (IsGarnetHyperLogLog(key.Value))
+                RecordType.List => "LLEN",
+                RecordType.Set => "SCARD",
+                RecordType.SortedSet => "ZCARD",
+                RecordType.Stream => "XLEN",
+                _ => "HLEN",
+            };
+            foreach (var (key, length) in ofType.Zip(await link.CallOptionalAsync(command, ofType.Select(ArgumentsOf)) ?? []))
             {
-                losses.Add(("HyperLogLog in the format of Garnet", key.Key));
-            }
-            else if (HashValue.Read(key.Value) is { } hash)
-            {
-                hashes.Add((key.Key, [.. hash.Fields.Select(static field => field.Name)]));
-            }
-            else if (key.Type == RecordType.Hash && await HasExpiringFieldAsync(link, key.Key))
-            {
-                losses.Add((FieldsExpire, key.Key));
+                lengths[key] = length.Integer;
             }
         }
 
-        losses.AddRange((await WithExpiringFieldAsync(link, hashes) ?? []).Select(static key => (FieldsExpire, key)));
-        return losses;
+        return lengths;
+
+        static byte[][] ArgumentsOf(SourceKey key) => [key.Key];
     }
 
     /// <summary>Why Flotilla can't have a record with this key; null if it can.</summary>
     public string? KeyRefusal(RedisLink link, byte[] key) => (source.PrefixOf(link.Database).Length + key.Length) switch
     {
         0 => "empty key",
-        _ when RefusesDatabasePrefixes && source.PrefixOf(link.Database).IsEmpty && RedisDatabase.PrefixLength(key) > 0 =>
+        _ when source.PrefixOf(link.Database).IsEmpty && RedisDatabase.PrefixLength(key) > 0 =>
             "key that begins with the prefix of a database",
         var length => length > maxKeyBytes ? "key over --max-key" : null,
     };
@@ -104,13 +93,16 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
     public string? ValueRefusal(long bytes) => bytes > maxValueBytes ? "value over --max-value" : null;
 
     /// <summary>Reads keys. Leaves out those that are deleted or change their type meanwhile.</summary>
-    public async IAsyncEnumerable<List<SourceKey>> ReadAsync(RedisLink link, byte[][] keys)
+    /// <param name="link">The server that has the keys.</param>
+    /// <param name="keys">The keys.</param>
+    /// <param name="skipsLargeHashes">Whether to save the time for finding out if a large hash must be refused.</param>
+    public async IAsyncEnumerable<List<SourceKey>> ReadAsync(RedisLink link, byte[][] keys, bool skipsLargeHashes = false)
     {
         var facts = await MeasureAsync(link, keys);
         var groups = GroupsUpTo(facts, BytesToFetch, GroupBytes);
         foreach (var group in groups)
         {
-            yield return await FetchAsync(link, group);
+            yield return await FieldExpiry.RefuseAsync(link, await FetchAsync(link, group), skipsLargeHashes);
         }
     }
 
@@ -120,45 +112,6 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
         var valueBytes = key.IsFetchedWhole ? key.Bytes ?? GroupBytes : 0;
         return key.Key.Length + valueBytes;
     }
-
-    // Returns the keys of the hashes in which one of the named fields has an expiry. Returns null if the server lacks HPTTL, and so has no
-    // fields that expire.
-    private static async Task<List<byte[]>?> WithExpiringFieldAsync(RedisLink link, List<(byte[] Key, ReadOnlyMemory<byte>[] Names)> hashes)
-    {
-        var timesToLive = await link.CallOptionalAsync("HPTTL", hashes.Select(static byte[][] (hash) =>
-            [hash.Key, .. RedisLink.Command($"FIELDS {hash.Names.Length}"), .. hash.Names.Select(static name => name.ToArray())]));
-
-        // Each reply has a number for each field, which is negative if the field has no expiry.
-        return timesToLive?.Zip(hashes, static (reply, hash) => (hash.Key, HasExpiry: reply.Items.Any(static ms => ms.Integer >= 0)))
-            .Where(static hash => hash.HasExpiry)
-            .Select(static hash => hash.Key)
-            .ToList();
-    }
-
-    private static async Task<bool> HasExpiringFieldAsync(RedisLink link, byte[] key)
-    {
-        var hash = new CollectionSource(
-            RecordType.Hash, key, async command => (await link.CallAsync([[.. command.Select(static word => word.ToArray())]]))[0]);
-        await foreach (var names in hash.ElementsAsync().Select(static field => field[0]).Chunk(ElementPage.MaxCount))
-        {
-            var expiring = await WithExpiringFieldAsync(link, [(key, names)]);
-            if (expiring is null)
-            {
-                return false; // The server does not support the expiry of fields.
-            }
-
-            if (expiring.Count > 0)
-            {
-                return true;
-            }
-        }
-
-        return false;
-    }
-
-    // TYPE reports Garnet's HyperLogLog as a string. Its bytes are copied, but PFADD and PFCOUNT know only the format of Redis.
-    private static bool IsGarnetHyperLogLog(byte[] value) =>
-        value is { Length: >= 16 } and [0, 0, 0, 0 or 1, (byte)'L', (byte)'L', (byte)'Y', (byte)'H', ..];
 
     // Splits keys into groups whose total weight is within the limit. A group may exceed the limit only if it has a single key.
     private static IEnumerable<List<KeyFacts>> GroupsUpTo(List<KeyFacts> keys, Func<KeyFacts, long> weightOf, long limit)

@@ -140,7 +140,7 @@ internal sealed class KeyWriter(RedisSource source, KeyReader reader, FlotillaCl
             var target = source.RecordKeyOf(master.Database, key.Key);
             SendRedis send = (recordKey, commands, version, cancel) => SendAsync(target, recordKey, commands, version, cancel);
             var cluster = new ClusterCollections(send, round.Budget) { MaxKeyBytes = reader.MaxKeyBytes };
-            var error = await cluster.BuildAsync(collection, target, key.ExpiresAtMs, stop);
+            var error = await cluster.BuildAsync(NewerStreams.ForCopy(collection), target, key.ExpiresAtMs, stop);
             if (error is null)
             {
                 Interlocked.Increment(ref _stored);

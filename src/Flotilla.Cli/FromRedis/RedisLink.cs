@@ -44,6 +44,9 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan idleTim
     /// <summary>Changes when the server restarts. Empty before the first reply.</summary>
     public string RunId { get; private set; } = "";
 
+    /// <summary>The server's reply to <c>INFO server</c> on the present connection, which may be an error.</summary>
+    public RespReply? ServerInfo { get; private set; }
+
     /// <summary>A command: its first words, and arguments of any bytes.</summary>
     public static byte[][] Command(string words, params byte[][] arguments) =>
         [.. words.Split(' ').Select(Encoding.ASCII.GetBytes), .. arguments];
@@ -213,7 +216,8 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan idleTim
         await ExchangeAsync(commands, isOptional: false);
 
         // Without a run_id, assume that the server has restarted whenever the link reconnects.
-        var reported = Field((await ExchangeAsync([Command("INFO server")], isOptional: true))[0], "run_id");
+        ServerInfo = (await ExchangeAsync([Command("INFO server")], isOptional: true))[0];
+        var reported = Field(ServerInfo, "run_id");
         if (RunId is not "" && RunId != reported)
         {
             throw new CopyException($"Redis at {Address} {(reported is null ? "may have" : "has")} restarted", FailureKind.Unavailable)

@@ -1,5 +1,5 @@
-using System.Globalization;
 using System.Text;
+using Flotilla.Backup;
 using Flotilla.Backup.Rebuild;
 using Flotilla.Client;
 using Flotilla.Contracts;
@@ -15,8 +15,8 @@ namespace Flotilla.Cli.FromRedis;
 internal sealed record ScanPosition(int Master = 0, string Cursor = "0", long Keys = 0);
 
 /// <summary>
-/// The Redis from which <c>flotilla copy-redis</c> reads: the databases of one server, or all masters of a Redis Cluster. It keeps one link
-/// for each database or master, and scans them one after another. One caller at a time.
+/// The Redis from which <c>flotilla copy-redis</c> reads: one server, or all masters of a Redis Cluster. It keeps one link for each
+/// database of each server, and scans them one after another. One caller at a time.
 /// </summary>
 /// <param name="url">The Redis.</param>
 /// <param name="match">Only keys that match this pattern count.</param>
@@ -26,12 +26,23 @@ internal sealed record ScanPosition(int Master = 0, string Cursor = "0", long Ke
 /// <param name="linkTo">Makes the link to a server.</param>
 internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? targetDatabase, Func<RedisUrl, RedisLink> linkTo) : IDisposable
 {
-    private static readonly byte[][] PageSize = RedisLink.Command("COUNT 1000");
+    /// <summary>The largest number of keys for which a page of a scan asks.</summary>
+    public const int PageKeys = 1000;
+
     private readonly List<RedisLink> _masters = [];
-    private readonly RedisLink[] _masterOfSlot = new RedisLink[KeySlot.Count];
+    private readonly HostPort[] _addressOfSlot = new HostPort[KeySlot.Count];
 
     /// <summary>Only keys that match this pattern count.</summary>
     public byte[] Match => match;
+
+    /// <summary>Whether the pattern matches every key, so that the key counts of Redis apply.</summary>
+    public bool MatchesAll => match is [(byte)'*'];
+
+    /// <summary>The ID of the cluster that receives the copy, which therefore can't be the source.</summary>
+    public required string TargetClusterId { get; init; }
+
+    /// <summary>The run IDs of the only servers to which the links may lead; null for any servers.</summary>
+    public IReadOnlySet<string>? ExpectedServers { get; set; }
 
     /// <summary>
     /// The run IDs of the servers, and their slots. A <see cref="ScanPosition"/> is valid only while these are unchanged.
@@ -50,6 +61,20 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? tar
     /// <summary>One link to each server.</summary>
     public IEnumerable<RedisLink> Servers => _masters.DistinctBy(static master => master.Address);
 
+    /// <summary>One link to each database of each server.</summary>
+    public IReadOnlyList<RedisLink> Links => _masters;
+
+    /// <summary>The error for an address that leads to another server than before, as a DNS name does after a failover.</summary>
+    public static CopyException OtherServer(HostPort address) =>
+        new($"the address {address} now leads to another Redis server", FailureKind.Unavailable) { IsRecoverable = true };
+
+    /// <summary>Reads one page of the keys that match a pattern. The cursor "0" begins a scan, and is returned at its end.</summary>
+    public static async Task<(string Cursor, byte[][] Keys)> ScanPageAsync(RedisLink link, string cursor, byte[] pattern, int count)
+    {
+        var page = (await link.CallOneAsync($"SCAN {cursor} MATCH", [pattern, .. RedisLink.Command($"COUNT {count}")])).Items;
+        return (page[0].Text, [.. page[1].Items.Select(static key => key.Bytes.ToArray())]);
+    }
+
     /// <summary>The error for a Redis Cluster in which <c>SCAN</c> could miss keys.</summary>
     public static CopyException SlotsMove() =>
         new("slots of the Redis Cluster have moved, are moving, or have no master") { IsRecoverable = true };
@@ -57,35 +82,50 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? tar
     /// <summary>Connects to all servers. Call it once, first.</summary>
     public async Task OpenAsync()
     {
-        _masters.Add(linkTo(url));
-        IsCluster = await IsClusterAsync(_masters[0]);
+        var first = linkTo(url);
+        _masters.Add(first);
+        IsCluster = await IsClusterAsync(first);
+        ThrowIfTarget(first);
+        var hasDatabases = true;
         if (IsCluster)
         {
-            await OpenMastersAsync((await _masters[0].CallOneAsync("CLUSTER SLOTS")).Items);
+            // Only Valkey has several databases in a cluster. This link is replaced, so it may be left in another database.
+            var ranges = (await first.CallOneAsync("CLUSTER SLOTS")).Items;
+            hasDatabases = url.IsWhole && await first.CallOneOptionalAsync("SELECT 1") is not null;
+            await OpenMastersAsync(ranges);
         }
-        else if (url.IsWhole && await KeyspaceAsync(_masters[0]) is var keyspace && (keyspace.Count > 0 || ExpectsNewKeys))
+
+        if (url.IsWhole && hasDatabases && await NonEmptyDatabasesAsync() is var nonEmpty && (nonEmpty.Count > 0 || ExpectsNewKeys))
         {
             // The URL names no database, so the copy covers all of them. If database 0 is copied into Flotilla's database N, then database
-            // N of Redis is left out. Only databases that have keys get a link.
+            // N of Redis is left out. Only databases that have keys get links.
             Databases.AddRange(
                 Enumerable.Range(1, RedisDatabase.Numbers - 1).Where(number => $"{number}" != targetDatabase?.Name));
-            foreach (var number in Databases.Skip(1).Where(number => keyspace.GetValueOrDefault(number) > 0))
+            foreach (var number in Databases.Where(nonEmpty.Contains))
             {
                 await OpenDatabaseAsync(number);
             }
         }
 
         Layout = await ReadLayoutAsync();
+        ThrowIfUnexpected();
     }
 
-    /// <summary>Connects to one of the <see cref="Databases"/>, unless it has a link already.</summary>
+    /// <summary>Connects to one of the <see cref="Databases"/>, unless it has its links already.</summary>
     public async Task OpenDatabaseAsync(int database)
     {
-        if (!Has(database))
+        if (Has(database))
         {
-            _masters.Add(linkTo(url with { Database = database }));
+            return;
+        }
+
+        foreach (var server in Servers.ToList())
+        {
+            _masters.Add(linkTo(server.Url with { Database = database }));
             await _masters[^1].CallAsync([]); // Connect now, so that a later restart is detected.
         }
+
+        ThrowIfUnexpected();
     }
 
     /// <summary>The databases that have keys now, whether the copy covers them or not.</summary>
@@ -94,10 +134,53 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? tar
         var databases = new HashSet<int>();
         foreach (var server in Servers)
         {
-            databases.UnionWith((await KeyspaceAsync(server)).Where(static keys => keys.Value > 0).Select(static keys => keys.Key));
+            var keyspace = await Keyspace.ReadAsync(server);
+            databases.UnionWith(keyspace?.Select(static line => line.Database) ?? await TryDatabasesAsync(server));
         }
 
         return databases;
+    }
+
+    /// <summary>The run ID that a new connection to the URL finds; null if none can be made. The source need not be open.</summary>
+    public async Task<string?> FindRunIdAtUrlAsync()
+    {
+        using var link = linkTo(url);
+        try
+        {
+            await link.CallAsync([]);
+            return link.RunId;
+        }
+        catch (CopyException)
+        {
+            return null;
+        }
+    }
+
+    /// <summary>
+    /// Throws unless a source that was opened later has the same data: the same servers, or other replicas of the same masters. An address
+    /// for readers may lead to any replica.
+    /// </summary>
+    public async Task CheckSameDataAsync(RedisSource later)
+    {
+        var identities = new HashSet<string>(StringComparer.Ordinal);
+        foreach (var link in later.Links)
+        {
+            identities.UnionWith(await IdentitiesOfAsync(link));
+        }
+
+        foreach (var link in _masters)
+        {
+            if (await IdentitiesOfAsync(link) is [_, ..] known && !identities.Overlaps(known))
+            {
+                throw OtherServer(url.Address);
+            }
+        }
+
+        static async Task<List<string>> IdentitiesOfAsync(RedisLink link)
+        {
+            var replicationId = RedisLink.Field(await link.CallOneOptionalAsync("INFO replication"), "master_replid");
+            return [.. new[] { RedisLink.Field(link.ServerInfo, "run_id"), replicationId }.OfType<string>()];
+        }
     }
 
     /// <summary>Throws if a scan since <see cref="OpenAsync"/> may have missed keys.</summary>
@@ -121,15 +204,19 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? tar
                 throw new CopyException($"Redis at {master.Address} is a replica that has lost its master, so its keys may be stale");
             }
 
-            foreach (var (database, count) in await KeyspaceAsync(master))
+            foreach (var line in await Keyspace.ReadAsync(master) ?? [])
             {
-                if (Has(database))
+                var name = Encoding.ASCII.GetBytes($"db{line.Database}");
+                if (!Has(line.Database))
                 {
-                    keys += count;
+                    notCopied?.Add("in other databases", name, line.Keys);
+                    continue;
                 }
-                else
+
+                keys += line.Keys;
+                foreach (var (counter, count) in line.UnknownExpiries)
                 {
-                    notCopied?.Add("in other databases", Encoding.ASCII.GetBytes($"db{database}"), count);
+                    notCopied?.Add($"copied without an unknown kind of expiry ({counter}), in database", name, count);
                 }
             }
         }
@@ -153,9 +240,11 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? tar
     /// <summary>Whether a database is read: it is that of the URL, had keys at the beginning, or was opened later.</summary>
     public bool Has(int database) => _masters.Exists(master => master.Database == database);
 
+    /// <summary>The database of Flotilla that receives a database of Redis; null for the sharded one.</summary>
+    public RedisDatabase? TargetOf(int database) => database == url.Database ? targetDatabase : RedisDatabase.Named($"{database}");
+
     /// <summary>What the keys of a database begin with in Flotilla.</summary>
-    public ReadOnlyMemory<byte> PrefixOf(int database) =>
-        (database == url.Database ? targetDatabase : RedisDatabase.Named($"{database}"))?.Prefix ?? default;
+    public ReadOnlyMemory<byte> PrefixOf(int database) => TargetOf(database)?.Prefix ?? default;
 
     /// <summary>The key in Flotilla for a key of Redis.</summary>
     public byte[] RecordKeyOf(int database, byte[] key) => [.. PrefixOf(database).Span, .. key];
@@ -167,7 +256,7 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? tar
         {
             if (await master.CallOneOptionalAsync("INFO keyspace") is null)
             {
-                master.Say("refuses INFO. Make sure that it has no keys in other databases, and is not a stale replica");
+                master.Say("refuses INFO. Make sure that it has no keys in databases that are not copied, and is not a stale replica");
                 return;
             }
         }
@@ -177,8 +266,11 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? tar
     public IAsyncEnumerable<(RedisLink Master, byte[][] Keys, ScanPosition Next)> ScanAsync(ScanPosition at) => ScanAsync(at, match);
 
     /// <summary>The server that has a key, if any does.</summary>
-    public RedisLink OwnerOf(int database, byte[] key) =>
-        IsCluster ? _masterOfSlot[KeySlot.Of(key)] : _masters.Find(master => master.Database == database)!;
+    public RedisLink OwnerOf(int database, byte[] key)
+    {
+        var address = IsCluster ? _addressOfSlot[KeySlot.Of(key)] : url.Address;
+        return _masters.Find(master => master.Database == database && master.Address == address)!;
+    }
 
     /// <summary>Closes the connections.</summary>
     public void Dispose() => _masters.ForEach(static master => master.Dispose());
@@ -197,23 +289,6 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? tar
         }
 
         return await server.CallOneOptionalAsync("CLUSTER SLOTS") is not null;
-    }
-
-    // The lines are like "db0:keys=3,expires=1". Garnet returns this section only if it is requested by name.
-    private static async Task<Dictionary<int, long>> KeyspaceAsync(RedisLink server)
-    {
-        var keys = new Dictionary<int, long>();
-        foreach (var line in (await server.CallOneOptionalAsync("INFO keyspace"))?.Text.Split("\r\n") ?? [])
-        {
-            if (line.Split(':', '=', ',') is [['d', 'b', .. var name], "keys", var digits, ..]
-                && int.TryParse(name, CultureInfo.InvariantCulture, out var database)
-                && long.TryParse(digits, CultureInfo.InvariantCulture, out var count))
-            {
-                keys[database] = count;
-            }
-        }
-
-        return keys;
     }
 
     // Looks up a name in a list of alternating names and values.
@@ -238,17 +313,52 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? tar
             .Order(StringComparer.Ordinal);
     }
 
+    // Every comparison of a cluster with itself would find it equal. Nodes of release 1.10.0 do not report their cluster.
+    private void ThrowIfTarget(RedisLink server)
+    {
+        var clusterId = RedisLink.Field(server.ServerInfo, "flotilla_cluster_id");
+        if (RedisLink.Field(server.ServerInfo, "server_name") is "flotilla" && (clusterId is null || clusterId == TargetClusterId))
+        {
+            throw new CopyException(
+                $"{server.Address} is a Redis port of Flotilla itself. Nothing was written. Give the URL of the Redis to copy from");
+        }
+    }
+
+    private void ThrowIfUnexpected()
+    {
+        if (ExpectedServers?.SetEquals(_masters.Select(static master => master.RunId)) == false)
+        {
+            throw IsCluster ? SlotsMove() : OtherServer(url.Address);
+        }
+    }
+
+    // Finds the databases that have keys on a server that refuses INFO.
+    private async Task<List<int>> TryDatabasesAsync(RedisLink server)
+    {
+        using var link = linkTo(server.Url);
+        var nonEmpty = new List<int>();
+        for (var number = 0; number < RedisDatabase.Numbers && await link.CallOneOptionalAsync($"SELECT {number}") is not null; number++)
+        {
+            var (cursor, keys) = await ScanPageAsync(link, "0", [(byte)'*'], count: 1);
+            if (cursor is not "0" || keys.Length > 0)
+            {
+                nonEmpty.Add(number);
+            }
+        }
+
+        return nonEmpty;
+    }
+
     private async IAsyncEnumerable<(RedisLink Master, byte[][] Keys, ScanPosition Next)> ScanAsync(ScanPosition at, byte[] pattern)
     {
         while (at.Master < _masters.Count)
         {
             var master = _masters[at.Master];
-            var page = (await master.CallOneAsync($"SCAN {at.Cursor} MATCH", [pattern, .. PageSize])).Items;
-            var (cursor, keys) = (page[0].Text, page[1].Items);
+            var (cursor, keys) = await ScanPageAsync(master, at.Cursor, pattern, PageKeys);
 
             // The cursor "0" ends the scan of this server, and also begins the scan of the next one.
-            at = new ScanPosition(cursor is "0" ? at.Master + 1 : at.Master, cursor, at.Keys + keys.Count);
-            yield return (master, [.. keys.Select(static key => key.Bytes.ToArray())], at);
+            at = new ScanPosition(cursor is "0" ? at.Master + 1 : at.Master, cursor, at.Keys + keys.Length);
+            yield return (master, keys, at);
         }
     }
 
@@ -276,18 +386,17 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? tar
 
             // An empty host stands for the host that was asked.
             var address = new HostPort(host is "" ? url.Address.Host : host, (int)endpoint[1].Integer);
-            if (_masters.Find(master => master.Address == address) is not { } owner)
+            if (!_masters.Exists(master => master.Address == address))
             {
                 // Masters often announce IP addresses, but share a certificate that has only the cluster's name.
                 string[] names = [host, ValueOf("hostname", otherNames) ?? "", .. url.TlsNames];
                 names = Array.FindAll(names, static name => name is not "");
-                owner = linkTo(url with { Address = address, TlsNames = names });
-                _masters.Add(owner);
+                _masters.Add(linkTo(url with { Address = address, TlsNames = names }));
             }
 
             var firstSlot = (int)range[0].Integer;
             var lastSlot = (int)range[1].Integer;
-            _masterOfSlot.AsSpan(firstSlot..(lastSlot + 1)).Fill(owner);
+            _addressOfSlot.AsSpan(firstSlot..(lastSlot + 1)).Fill(address);
         }
     }
 

@@ -300,6 +300,12 @@ public sealed record ReplicaDocument(
     /// </summary>
     public IReadOnlyList<DatabaseDocument>? Databases { get; init; }
 
+    /// <summary>
+    /// Gets the key counts of the sharded database and of the <see cref="Databases"/>, as <c>INFO keyspace</c> sums them up. Null if the
+    /// replica does not serve requests, and before release 1.11.0.
+    /// </summary>
+    public IReadOnlyList<KeyspaceDocument>? Keyspace { get; init; }
+
     /// <summary>Gets statistics about the cross-shard transactions of this replica; null if it has seen none.</summary>
     public TransactionsDocument? Transactions { get; init; }
 
@@ -319,6 +325,13 @@ public sealed record TransactionsDocument(long Committed, long Conflicts, int Op
 
 /// <summary>A Redis database. <paramref name="Bytes"/> is the size of its keys and values.</summary>
 public sealed record DatabaseDocument(string Name, long Keys, long Bytes);
+
+/// <summary>The number of keys that a replica has in a Redis database, and how many of them have a TTL.</summary>
+public sealed record KeyspaceDocument(string Name, long Keys, long Expiring)
+{
+    /// <summary>The <see cref="Name"/> of the sharded database.</summary>
+    public const string Sharded = "0";
+}
 
 /// <summary>
 /// A register epoch, as seen by one replica: a period in which a shard in <c>quorum</c> or <c>async</c> mode stores writes outside its log

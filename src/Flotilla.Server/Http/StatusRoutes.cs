@@ -5,6 +5,7 @@ using Flotilla.Node;
 using Flotilla.Node.Access;
 using Flotilla.Server.Metrics;
 using Flotilla.Server.Status;
+using Flotilla.Topology;
 
 namespace Flotilla.Server.Http;
 
@@ -49,6 +50,7 @@ internal sealed class StatusRoutes(RouteServices services)
 
         var limits = services.Options;
         var replicas = ClusterDocuments.RaftStatus(Cluster) with { MaxKeyBytes = limits.MaxKeyBytes, MaxValueBytes = limits.MaxValueBytes };
+        replicas = replicas with { Shards = [.. replicas.Shards.Select(WithKeyspace)] };
         return exchange.Send(200, replicas, DocumentsJson.Default.RaftStatusDocument);
     }
 
@@ -84,6 +86,17 @@ internal sealed class StatusRoutes(RouteServices services)
         var buffer = new ArrayBufferWriter<byte>(16 << 10);
         exporter.Write(buffer);
         return Uncached(exchange).Send(200, PrometheusExporter.ContentType, buffer.WrittenSpan);
+    }
+
+    private ReplicaDocument WithKeyspace(ReplicaDocument replica)
+    {
+        if (services.Served.Probes?.CountKeys(new ShardId(replica.Shard)) is not var (keys, expiring, databases))
+        {
+            return replica;
+        }
+
+        var others = databases.Select(static database => new KeyspaceDocument(database.Name, database.Count.Keys, database.Count.Expiring));
+        return replica with { Keyspace = [new KeyspaceDocument(KeyspaceDocument.Sharded, keys, expiring), .. others] };
     }
 
     private static HttpExchange Uncached(HttpExchange exchange)

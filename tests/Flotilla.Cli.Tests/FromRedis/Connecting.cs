@@ -98,7 +98,7 @@ public sealed class Connecting : CopyTest
 
         string[] all = ["--redis-ca", certificate, .. flags.Split(' ', StringSplitOptions.RemoveEmptyEntries)];
         var copy = await CopyAsync(exit, $"rediss://{host}:{redis.OtherPort}", all);
-        Says(exit == 0 ? "copied 1 keys" : "it is for other names", copy);
+        Says(exit == 0 ? "copied 1 key in" : "it is for other names", copy);
     }
 
     internal static Task UntilServingAsync(params RealRedis[] servers) => Task.WhenAll(servers.Select(static one => Eventually.IsTrueAsync(

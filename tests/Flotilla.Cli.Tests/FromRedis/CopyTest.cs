@@ -1,6 +1,8 @@
+using System.Text;
 using System.Text.Json;
 using Flotilla.Cli.FromRedis;
 using Flotilla.Cli.Tests.Fakes;
+using Flotilla.Client;
 
 namespace Flotilla.Cli.Tests.FromRedis;
 
@@ -58,6 +60,20 @@ public abstract class CopyTest : IAsyncLifetime
             ["copy-redis", url, "--progress-file", ProgressFile, "--output", "json", .. flags], Env, null, stop);
         Assert.True(result.Exit == exit, $"exit code {result.Exit}: {result.Err}{result.Out}");
         return result;
+    }
+
+    /// <summary>Checks the remaining lifetime of records by the clock of the nodes, to within a minute.</summary>
+    private protected async Task AssertLiveForAsync(TimeSpan lifetime, params string[] keys)
+    {
+        using var client = new FlotillaClient(Cluster.Options);
+        var cancel = TestContext.Current.CancellationToken;
+        var now = await Cluster.Nodes.RunAsync(
+            static nodes => Task.FromResult(nodes.World.Began + nodes.World.Now + nodes[0].Host.ClockOffset));
+        foreach (var key in keys)
+        {
+            var record = await client.GetAsync(Encoding.UTF8.GetBytes(key), cancel: cancel);
+            Assert.Equal(now + lifetime, record.ExpiresAt.GetValueOrDefault(), TimeSpan.FromMinutes(1));
+        }
     }
 
     private protected Task<CliResult> FlotillaAsync(string line) => Terminal.RunAsync(Terminal.Words(line), Env);

@@ -1,6 +1,7 @@
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Client;
 using Flotilla.Redis;
+using Flotilla.Testing.Machines;
 
 namespace Flotilla.Cli.Tests.FromRedis;
 
@@ -26,6 +27,29 @@ public sealed class Copying_keys : CopyTest
         Assert.Equal(("""{"b":"2","a":"1"}""", "hash"), (hash.Value, hash.Type));
         var far = (await client.ListAsync("far"u8.ToArray(), 1, null, cancel)).Document!.Items[0];
         Assert.InRange(far.ExpiresAtMs!.Value - 9_000_000_000_000_000_000, -60_000, 60_000);
+    }
+
+    [Theory]
+    [InlineData(-10), InlineData(10)]
+    public async Task A_wrong_clock_on_this_machine_changes_neither_the_expiry_nor_its_comparison(int minutes)
+    {
+        await Redis.DoAsync("RPUSH jobs 1", "EXPIRE jobs 300", "SET token 1 EX 300");
+        Env = Env.With(new WrongClock(Clock, TimeSpan.FromMinutes(minutes)));
+        await CopyAsync(0, Redis.Url);
+        await AssertLiveForAsync(TimeSpan.FromMinutes(5), "jobs", "token");
+    }
+
+    [Fact]
+    public async Task A_cluster_whose_clock_differs_from_that_of_Redis_keeps_keys_for_as_long()
+    {
+        await Cluster.Nodes.RunAsync(static nodes =>
+        {
+            nodes[0].Host.ClockOffset += TimeSpan.FromMinutes(10);
+            return Claim.PassAsync(5); // The shards adopt the new time.
+        });
+        await Redis.DoAsync("RPUSH jobs 1", "EXPIRE jobs 300", "SET token 1 EX 300");
+        await CopyAsync(0, Redis.Url);
+        await AssertLiveForAsync(TimeSpan.FromMinutes(5), "jobs", "token");
     }
 
     [Fact, Slow]

@@ -35,6 +35,14 @@ public sealed class Other_servers : CopyTest
     }
 
     [Fact]
+    public async Task All_databases_are_copied_from_a_server_that_refuses_INFO()
+    {
+        await Redis.DoAsync("SET a 1", "SELECT 7", "SET b 2", "ACL SETUSER default -info");
+        await CopyAsync(0, Redis.Url);
+        Assert.Equal("a\t1\n{redis:7}b\t2\n", (await FlotillaAsync("scan")).Out);
+    }
+
+    [Fact]
     public async Task A_refused_command_that_the_copy_needs_is_named()
     {
         await Redis.DoAsync("SET a 1", "ACL SETUSER default -pttl");
@@ -55,7 +63,8 @@ public sealed class Other_servers : CopyTest
                 .Replace("*5\r\n$5\r\nHPTTL\r\n$4", "*7\r\n$4\r\nEVAL\r\n$11\r\nreturn {-1}\r\n$1\r\n1\r\n$4", StringComparison.Ordinal),
         };
         var report = ReportOf(await CopyAsync(8, garnet.Url, "--force", "--delete-extra"));
-        Assert.Equal(["hashes whose fields lose their expiry: 1 session"], Lines(report.NotCopied));
+        Assert.Equal(["hash with fields that expire: 1 session"], Lines(report.NotCopied));
+        Assert.Equal((3, 0), ((await FlotillaAsync("get session")).Exit, (await FlotillaAsync("get user")).Exit));
         Assert.Equal("1\n", (await FlotillaAsync("get {redis:2}other")).Out);
     }
 

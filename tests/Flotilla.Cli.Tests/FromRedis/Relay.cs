@@ -40,11 +40,24 @@ internal sealed class Relay : IAsyncDisposable
     public Func<string, Task> OnCommands { get; init; } = static _ => Task.CompletedTask;
 
     /// <summary>Changes the bytes of commands, so that Redis can stand in for another server.</summary>
-    public Func<string, string> Rewrite { get; init; } = static commands => commands;
+    public Func<string, string> Rewrite { get; set; } = static commands => commands;
 
     public long ReplyBytes => Interlocked.Read(ref _replyBytes);
 
     public string Url => $"redis://{_listener.LocalEndpoint}";
+
+    /// <summary>
+    /// A <see cref="Rewrite"/> that answers whole commands by Lua scripts, in which <c>r</c> calls Redis. So the tests' Redis can stand in
+    /// for a newer one.
+    /// </summary>
+    public static Func<string, string> Answering(params (string Command, string Lua)[] answers)
+    {
+        return commands => answers.Aggregate(commands, static (text, answer) => text.Replace(
+            Encode(answer.Command.Split(' ')), Encode(["EVAL", $"local r = redis.call {answer.Lua}", "0"]), StringComparison.Ordinal));
+
+        static string Encode(string[] words) =>
+            $"*{words.Length}\r\n{string.Concat(words.Select(static word => $"${word.Length}\r\n{word}\r\n"))}";
+    }
 
     /// <summary>Acts before one SCAN.</summary>
     public void AtScan(int number, Fate fate, Func<Task>? act = null) => OnScan = async scan =>

@@ -17,9 +17,6 @@ internal sealed class ChangeApplier
     // A collection with more elements goes to the queue for large ones.
     private const int MaxOrdinaryElements = 500;
 
-    private static readonly (RecordType Type, string Command)[] LengthCommands =
-        [(RecordType.List, "LLEN"), (RecordType.Set, "SCARD"), (RecordType.SortedSet, "ZCARD"), (RecordType.Stream, "XLEN")];
-
     private readonly SessionState _session;
     private readonly KeyQueue _queue;
     private readonly RedisSource _source;
@@ -46,8 +43,7 @@ internal sealed class ChangeApplier
     /// <summary>Works until the session ends.</summary>
     public static async Task RunAsync(SessionState session, KeyQueue queue)
     {
-        using var source = session.NewSource();
-        await source.OpenAsync();
+        using var source = await session.OpenSourceAsync();
         var applier = new ChangeApplier(session, queue, source);
         var time = session.Retries.Time;
         var stop = session.Retries.Stop;
@@ -69,15 +65,9 @@ internal sealed class ChangeApplier
     private static async Task<List<SourceKey>> FindLargeAsync(RedisLink master, List<SourceKey> keys)
     {
         // A hash is a collection only if it is too large for one value.
-        var large = keys.FindAll(static key => key is { IsCollection: true, Type: RecordType.Hash });
-        foreach (var (type, command) in LengthCommands)
-        {
-            var ofType = keys.FindAll(key => key.Type == type);
-            var lengths = await master.CallOptionalAsync(command, ofType.Select(static byte[][] (key) => [key.Key]));
-            large.AddRange(ofType.Where((_, index) => lengths?[index].Integer > MaxOrdinaryElements));
-        }
-
-        return large;
+        var collections = keys.Where(static key => key.IsCollection).ToLookup(static key => key.Type == RecordType.Hash);
+        var lengths = await KeyReader.LengthsAsync(master, collections[false]);
+        return [.. collections[true], .. lengths.Where(static pair => pair.Value > MaxOrdinaryElements).Select(static pair => pair.Key)];
     }
 
     private async Task ApplyAsync(List<byte[]> keys)
@@ -123,7 +113,7 @@ internal sealed class ChangeApplier
         await NoteInvalidKeysAsync(master, [.. byValidity[false]]);
         byte[][] valid = [.. byValidity[true]];
         var obsolete = valid.Select(Encoding.Latin1.GetString).ToHashSet(StringComparer.Ordinal);
-        await foreach (var group in _reader.ReadAsync(master, valid))
+        await foreach (var group in _reader.ReadAsync(master, valid, skipsLargeHashes: _queue == KeyQueue.Ordinary))
         {
             obsolete.ExceptWith(group.Where(static key => key.Refusal is null).Select(static key => Encoding.Latin1.GetString(key.Key)));
             var large = _queue == KeyQueue.Ordinary ? await FindLargeAsync(master, group) : [];
@@ -146,27 +136,26 @@ internal sealed class ChangeApplier
         {
             if (expiry != KeyReader.Absent)
             {
-                _session.Notes.AddLoss(_source.RecordKeyOf(master.Database, key), _reader.KeyRefusal(master, key)!);
+                var recordKey = _source.RecordKeyOf(master.Database, key);
+                _session.Notes.AddLoss(master.Database, recordKey, _reader.KeyRefusal(master, key)!, isAbsent: true);
             }
         }
     }
 
     private async Task NoteAsync(RedisLink master, List<SourceKey> keys)
     {
-        foreach (var (loss, key) in await KeyReader.LossesAsync(master, keys))
+        _session.Notes.AddRead(master.Database, keys);
+        foreach (var (loss, key) in await Losses.FindAsync(master, keys, _session.Retries.Stop))
         {
-            _session.Notes.AddLoss(_source.RecordKeyOf(master.Database, key), loss);
-        }
-
-        foreach (var stream in keys.Where(static key => key.Type == RecordType.Stream))
-        {
-            _session.Notes.AddStream(master.Database, stream.Key);
+            _session.Notes.AddLoss(master.Database, _source.RecordKeyOf(master.Database, key.Key), loss, isAbsent: key.Refusal is not null);
         }
     }
 
     private bool DeletesRefused(byte[] recordKey, CallError error)
     {
-        _session.Notes.AddRefusal(recordKey, error);
+        var prefix = recordKey[..RedisDatabase.PrefixLength(recordKey)];
+        var database = _source.Databases.Find(number => _source.PrefixOf(number).Span.SequenceEqual(prefix));
+        _session.Notes.AddRefusal(database, recordKey, error);
         _toDelete.Enqueue(recordKey);
         return KeyNotes.IsAboutOneKey(error);
     }

@@ -11,6 +11,9 @@ internal sealed class FollowOptions
     /// <summary>Flotilla.</summary>
     public required FlotillaClient Client { get; init; }
 
+    /// <summary>The clock, which has the time of Flotilla's shards.</summary>
+    public TimeProvider Time => Client.Options.TimeProvider;
+
     /// <summary>Makes a source with its own connections, which is not open yet.</summary>
     public required Func<RedisUrl, CopyRetries, RedisSource> NewSource { get; init; }
 
@@ -36,8 +39,8 @@ internal sealed class FollowOptions
     public required TimeSpan GiveUpAfter { get; init; }
 
     /// <summary>Makes a reader for the keys of a source.</summary>
-    public KeyReader ReaderOf(RedisSource source) => new(source, MaxKeyBytes, MaxValueBytes) { RefusesDatabasePrefixes = true };
+    public KeyReader ReaderOf(RedisSource source) => new(source, MaxKeyBytes, MaxValueBytes);
 
     /// <summary>Makes retries that end with a token instead of with Ctrl-C.</summary>
-    public CopyRetries RetriesUntil(CancellationToken stop) => new(Shell, GiveUpAfter) { Stop = stop };
+    public CopyRetries RetriesUntil(CancellationToken stop) => new(Shell, GiveUpAfter) { Stop = stop, Time = Time };
 }

@@ -44,7 +44,7 @@ internal sealed class FollowProgress
     public CopyReport Inconclusive(string reason) => ReportOf([], [], new SwitchVerdict(Safe: false, Conclusive: false, reason));
 
     /// <summary>The report if Redis was quiet during the final check, and no change was missed.</summary>
-    public CopyReport Conclusive(IReadOnlyList<Finding> differences, IReadOnlyList<Finding> notCopied)
+    public CopyReport Conclusive(IReadOnlyList<Finding> differences, IReadOnlyList<Finding> notCopied, IReadOnlyList<string> warnings)
     {
         var reason = (differences.Count, notCopied.Count) switch
         {
@@ -52,7 +52,13 @@ internal sealed class FollowProgress
             (_, > 0) => "Redis and Flotilla are equal, except for the keys that can't be copied",
             _ => "Redis and Flotilla are equal",
         };
-        return ReportOf(differences, notCopied, new SwitchVerdict(Safe: differences.Count == 0, Conclusive: true, reason));
+        var isSafe = differences.Count == 0;
+        if (isSafe && warnings.Count > 0)
+        {
+            reason += ". But Flotilla lacks something that Redis uses, so read the warnings first";
+        }
+
+        return ReportOf(differences, notCopied, new SwitchVerdict(isSafe, Conclusive: true, reason)) with { Warnings = warnings };
     }
 
     private CopyReport ReportOf(IReadOnlyList<Finding> differences, IReadOnlyList<Finding> notCopied, SwitchVerdict verdict) =>

@@ -13,23 +13,26 @@ namespace Flotilla.Cli.FromRedis.Following;
 /// <item>The exception is an attempt that got no answer. The final check copies its key again, once no node can apply it any more.</item>
 /// <item>Therefore both sides are equal if the comparison is complete, no key is pending, and Redis has had no write since the last key
 /// was added. The exception is the consumer groups of streams, which the final check compares.</item>
+/// <item>That argument assumes that the addresses keep leading to the same servers, that Redis reports every change, and that Flotilla
+/// keeps what it has acknowledged. So the session monitors the identities of both sides, and ends with a <see cref="ReadBack"/>.</item>
 /// </list>
 /// </remarks>
 internal sealed class FollowSession
 {
     private const int PollsPerSlotCheck = 20;
+    private static readonly TimeSpan MonitorInterval = TimeSpan.FromSeconds(1);
     private readonly SessionState _session;
     private readonly SourceFeeds _feeds;
-    private readonly TargetCheck _target;
+    private readonly TargetMonitor _target;
 
     // All background tasks. If one fails, the session ends.
     private readonly List<Task> _tasks = [];
     private long _polls;
 
-    private FollowSession(SessionState session, SourceFeeds feeds, TargetCheck target)
+    private FollowSession(SessionState session, TargetMonitor target)
     {
         _session = session;
-        _feeds = feeds;
+        _feeds = session.Feeds;
         _target = target;
     }
 
@@ -38,10 +41,13 @@ internal sealed class FollowSession
     /// <summary>Follows until Ctrl-C, and returns the verdict. When it returns or throws, no write to Flotilla is under way.</summary>
     /// <exception cref="CopyException">There was a gap, or a failure that ends the command.</exception>
     public static async Task<CopyReport> RunAsync(
-        SourceFeeds feeds, TargetCheck target, FollowOptions options, FollowProgress progress, CancellationToken stop)
+        SourceFeeds feeds, TargetState firstTarget, FollowOptions options, FollowProgress progress, CancellationToken stop)
     {
         using var end = CancellationTokenSource.CreateLinkedTokenSource(stop);
-        var session = new FollowSession(new SessionState(feeds.Url, options, progress, options.RetriesUntil(end.Token)), feeds, target);
+        var state = new SessionState(feeds, options, progress, options.RetriesUntil(end.Token));
+        var target = await TargetState.ReadAsync(options.Client, feeds.Source, state.Retries);
+        target.ThrowIfOtherCluster(firstTarget);
+        var session = new FollowSession(state, new TargetMonitor(target, state.Retries));
         try
         {
             return await session.FinishAsync(await session.FollowAsync());
@@ -60,6 +66,7 @@ internal sealed class FollowSession
         _tasks.Add(comparing);
         _tasks.Add(Task.Run(() => ChangeApplier.RunAsync(_session, KeyQueue.Ordinary), CancellationToken.None));
         _tasks.Add(Task.Run(() => ChangeApplier.RunAsync(_session, KeyQueue.Large), CancellationToken.None));
+        _tasks.Add(Task.Run(MonitorAsync, CancellationToken.None));
         var line = new LagLine(_session.Options.Shell, _session.Pending, _feeds);
         var ctrlC = _session.Options.Shell.Stop;
         var hasCaughtUp = false;
@@ -95,8 +102,7 @@ internal sealed class FollowSession
     private async Task<(Comparison Comparison, long EndedAtMs)> CompareAsync()
     {
         var options = _session.Options;
-        using var source = _session.NewSource();
-        await source.OpenAsync();
+        using var source = await _session.OpenSourceAsync();
 
         // The comparison checks that its source keeps the same links, so it must not be connected to further databases.
         foreach (var database in (await source.NonEmptyDatabasesAsync()).Intersect(source.Databases))
@@ -113,6 +119,21 @@ internal sealed class FollowSession
         return (comparison, Retries.Time.MonotonicMs());
     }
 
+    // Finds a gap early, so that the next session repairs the damage before the operator stops the writers. The final check waits for an
+    // answer of each side, so this task need not.
+    private async Task MonitorAsync()
+    {
+        while (true)
+        {
+            await Task.Delay(MonitorInterval, Retries.Time, Retries.Stop);
+            await _session.CheckAddressAsync();
+            if ((await TargetState.TryReadAsync(_session.Options.Client, _feeds.Source, Retries.Stop)).Document is { } state)
+            {
+                _target.Check(state);
+            }
+        }
+    }
+
     // Names the problems now, so that the operator learns of them before the writers are stopped.
     private void AnnounceCaughtUp(Comparison comparison)
     {
@@ -120,7 +141,7 @@ internal sealed class FollowSession
         _session.Notes.ReportTo(problems, problems);
         foreach (var (reason, keys, examples) in (Finding[])[.. comparison.Differences.All, .. comparison.NotCopied.All, .. problems.All])
         {
-            Retries.Say($"warning: {keys:N0} keys will not be equal: {reason}: \"{string.Join("\" \"", examples)}\"");
+            Retries.Say($"warning: {Findings.ShowCount(keys)} will not be equal: {reason}: \"{string.Join("\" \"", examples)}\"");
         }
 
         _session.Progress.HasCaughtUp = true;
@@ -148,18 +169,8 @@ internal sealed class FollowSession
     {
         try
         {
-            using var source = _session.NewSource();
-            await source.OpenAsync();
-            if ((await FindObstacleAsync(new WriteDetector(_session, _feeds, source)) ?? await _target.FindAsyncShardAsync()) is { } reason)
-            {
-                return _session.Progress.Inconclusive(reason);
-            }
-
-            var notCopied = new Findings();
-            await source.CountAsync(notCopied);
-            await _target.ReportEvictionsAsync(source, notCopied);
-            _session.Notes.ReportTo(comparison.Differences, notCopied);
-            return _session.Progress.Conclusive(comparison.Differences.All, notCopied.All);
+            using var source = await _session.OpenSourceAsync();
+            return await WatchRedisAsync(new WriteDetector(_session, _feeds, source), comparison.Differences);
         }
         catch (CopyException gap) when (gap.IsRecoverable)
         {
@@ -167,10 +178,10 @@ internal sealed class FollowSession
         }
     }
 
-    // Watches Redis while the last changes are applied. Returns why both sides may differ; null if they don't.
-    private async Task<string?> FindObstacleAsync(WriteDetector detector)
+    // Watches Redis while the last changes are applied and read back. A write explains any difference, so it takes precedence.
+    private async Task<CopyReport> WatchRedisAsync(WriteDetector detector, Findings differences)
     {
-        var finishing = Task.Run(ApplyLastChangesAsync, CancellationToken.None);
+        var finishing = Task.Run(() => ApplyAndReadBackAsync(differences), CancellationToken.None);
         _tasks.Add(finishing);
         bool isLastPoll;
         do
@@ -179,38 +190,45 @@ internal sealed class FollowSession
             isLastPoll = finishing.IsCompleted;
             if (await detector.FindWriteAsync(await PollAsync()) is { } write)
             {
-                return write;
+                return _session.Progress.Inconclusive(write);
             }
         }
         while (!isLastPoll);
 
         await _feeds.CheckSlotsAsync();
-        return await finishing ?? await detector.FindDeletionAsync();
+        var report = await finishing;
+        return await detector.FindDeletionAsync() is { } deletion ? _session.Progress.Inconclusive(deletion) : report;
     }
 
-    // Returns why that has failed, or null.
-    private async Task<string?> ApplyLastChangesAsync()
+    private async Task<CopyReport> ApplyAndReadBackAsync(Findings differences)
     {
         var quietPeriod = Task.Delay(_session.Options.QuietPeriod, Retries.Time, Retries.Stop);
-        using var source = _session.NewSource();
-        await source.OpenAsync();
+        using var source = await _session.OpenSourceAsync();
+        var groups = new GroupComparison(_session, source);
         await DrainAsync();
-        (await GroupComparison.FindDifferingAsync(_session, source)).ForEach(_session.Pending.Add);
+        (await groups.FindDifferingAsync()).ForEach(stream => _session.Pending.Add(stream.Key));
         await DrainAsync();
         while (_session.Progress.TakeInDoubt() is [_, ..] keys)
         {
-            if (await _target.FindHungNodeAsync() is { } hungNode)
+            if (await new HungNodes(_session.Options.Client, Retries).FindAsync() is { } hungNode)
             {
-                return hungNode;
+                return _session.Progress.Inconclusive(hungNode);
             }
 
             keys.ForEach(_session.Pending.Add);
             await DrainAsync();
         }
 
-        // If consumer groups differ again after they were repaired, a consumer is still at work.
+        // If groups differ again after they were repaired, either a consumer is still at work, or the copy could not reproduce them.
         await quietPeriod;
-        return await GroupComparison.FindDifferingAsync(_session, source) is [_, ..] streams ? WriteDetector.Written(streams) : null;
+        var streams = await groups.FindDifferingAsync();
+        if (streams.FindAll(static stream => stream.HasChanged) is [_, ..] written)
+        {
+            return _session.Progress.Inconclusive(WriteDetector.Written(written.ConvertAll(static stream => stream.Key)));
+        }
+
+        streams.ForEach(stream => differences.Add("other consumer groups", source.RecordKeyOf(stream.Database, stream.Key)));
+        return await ReadBack.RunAsync(_session, _target, differences);
     }
 
     private async Task DrainAsync()

@@ -40,8 +40,7 @@ internal sealed class Follower(RedisUrl url, FollowOptions options)
                 interrupt.Cancel();
             }
         });
-        var target = new TargetCheck(options.Client, retries);
-        await CheckBothSidesAsync(target, retries);
+        var targetAtStart = await CheckBothSidesAsync(retries);
         var gapsAfterCtrlC = 0;
         while (true)
         {
@@ -53,7 +52,7 @@ internal sealed class Follower(RedisUrl url, FollowOptions options)
                 }
 
                 using var feeds = await ReconnectAsync(retries);
-                return await FollowSession.RunAsync(feeds, target, options, _progress, retries.Stop);
+                return await FollowSession.RunAsync(feeds, targetAtStart, options, _progress, retries.Stop);
             }
             catch (CopyException gap) when (gap.IsRecoverable)
             {
@@ -70,26 +69,15 @@ internal sealed class Follower(RedisUrl url, FollowOptions options)
         }
     }
 
-    // Refuses before anything is written.
-    private async Task CheckBothSidesAsync(TargetCheck target, CopyRetries retries)
+    // Refuses before anything is written. Returns Flotilla's state.
+    private async Task<TargetState> CheckBothSidesAsync(CopyRetries retries)
     {
-        if (await target.FindAsyncShardAsync() is { } asyncShard)
-        {
-            throw new CopyException($"{asyncShard}. Nothing was written. Switch to the mode raft until the migration is over");
-        }
-
         // Such a node may hold a write of an earlier run, whose key this run does not know.
-        if (await target.FindHungNodeAsync() is { } hungNode)
+        if (await new HungNodes(options.Client, retries).FindAsync() is { } hungNode)
         {
             throw new CopyException($"{hungNode}. Nothing was written");
         }
 
-        if (await target.FindClockSkewAsync(TimeSpan.FromMilliseconds(options.ToleranceMs)) is { } skew)
-        {
-            throw new CopyException($"{skew}, so keys would expire at the wrong time. Nothing was written. Correct the clock");
-        }
-
-        await target.BeginAsync();
         using (_lastFeeds = await SourceFeeds.OpenAsync(url, options, retries.Stop))
         {
             if (!_lastFeeds.NoticesSwaps)
@@ -100,6 +88,11 @@ internal sealed class Follower(RedisUrl url, FollowOptions options)
 
         using var source = options.NewSource(url, retries);
         await source.OpenAsync();
+        var target = await TargetState.ReadAsync(options.Client, source, retries);
+        if (target.AsyncShard is { } asyncShard)
+        {
+            throw new CopyException($"{asyncShard}. Nothing was written. Switch to the mode raft until the migration is over");
+        }
 
         // Databases that are empty in Redis count too, because they may get keys later.
         if (!options.MayOverwrite && await ExistingRecords.FindAsync(source, source.Databases, options.Client, retries) is { } existing)
@@ -108,6 +101,13 @@ internal sealed class Follower(RedisUrl url, FollowOptions options)
                 $"this cluster holds records, such as {Findings.Show(existing)}. Nothing was written. "
                 + "--force --delete-extra replaces them by the keys of Redis. To keep them, copy one database or use --match");
         }
+
+        foreach (var warning in await MissingFeatures.FindWarningsAsync(source, hasEvictingQuota: target.Caches.Count > 0))
+        {
+            retries.Say($"warning: {warning}");
+        }
+
+        return target;
     }
 
     private async Task CopyAsync(CopyRetries retries)
@@ -118,7 +118,7 @@ internal sealed class Follower(RedisUrl url, FollowOptions options)
         await source.OpenAsync();
         var reader = options.ReaderOf(source);
         var writer = new KeyWriter(source, reader, options.Client, retries) { OnInDoubt = _progress.AddInDoubt };
-        var total = source.Match is [(byte)'*'] ? await source.CountAsync() : 0;
+        var total = source.MatchesAll ? await source.CountAsync() : 0;
         var keysRead = 0L;
         var started = retries.Time.GetTimestamp();
         HasWritten = true;
@@ -130,7 +130,7 @@ internal sealed class Follower(RedisUrl url, FollowOptions options)
         _hasCopied = true;
         _progress.Count(writer.Stored, deleted: 0);
         var seconds = retries.Time.GetElapsedTime(started).TotalSeconds;
-        await options.Shell.Err.WriteLineAsync($"copied {writer.Stored:N0} keys in {seconds:0.0} s");
+        await options.Shell.Err.WriteLineAsync($"copied {Findings.ShowCount(writer.Stored)} in {seconds:0.0} s");
 
         async IAsyncEnumerable<KeyGroup> ReadAsync()
         {

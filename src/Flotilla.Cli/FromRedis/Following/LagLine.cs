@@ -40,8 +40,9 @@ internal sealed class LagLine(Shell shell, PendingChanges pending, SourceFeeds f
         var rate = _changes * 1000 / (nowMs - _shownAtMs);
         var idleSeconds = (nowMs - _writtenAtMs) / 1000;
         var idle = idleSeconds > 0 ? $", no writes for {idleSeconds} s" : "";
+        var waiting = Findings.ShowCount(pending.Count);
         var text = string.Create(
-            CultureInfo.InvariantCulture, $"following: lag {lagSeconds:0.0} s, {pending.Count:N0} keys waiting, {rate:N0} changes/s{idle}");
+            CultureInfo.InvariantCulture, $"following: lag {lagSeconds:0.0} s, {waiting} waiting, {rate:N0} changes/s{idle}");
         shell.Err.Write(shell.ErrIsTerminal ? $"{EraseLine}{text}" : $"{text}{shell.Err.NewLine}");
         shell.Err.Flush();
         _shownAtMs = nowMs;

@@ -34,8 +34,14 @@ internal sealed class SourceFeeds : IDisposable
     /// <summary>The server that was asked for the masters.</summary>
     public RedisUrl Url { get; }
 
+    /// <summary>Knows which databases and keys are copied. Its links belong to the feeds.</summary>
+    public RedisSource Source => _source;
+
     /// <summary>The feed of each master.</summary>
     public IReadOnlyList<ChangeFeed> Feeds => _feeds;
+
+    /// <summary>The run IDs of the masters.</summary>
+    public IReadOnlySet<string> RunIds => _feeds.Select(static feed => feed.Master.RunId).ToHashSet(StringComparer.Ordinal);
 
     /// <summary>The state of each master at the last poll.</summary>
     public ServerState[] States => [.. _feeds.Select(static feed => feed.State)];
@@ -47,7 +53,7 @@ internal sealed class SourceFeeds : IDisposable
     public static async Task<SourceFeeds> OpenAsync(RedisUrl url, FollowOptions options, CancellationToken stop)
     {
         // Give up on a silent server early, because it may have been replaced by another master.
-        var retries = new CopyRetries(options.Shell, options.RedisTimeout) { Stop = stop };
+        var retries = new CopyRetries(options.Shell, options.RedisTimeout) { Stop = stop, Time = options.Time };
         var feeds = new SourceFeeds(url, options.NewSource(url, retries));
         try
         {

@@ -60,12 +60,10 @@ internal sealed class WriteDetector(SessionState session, SourceFeeds feeds, Red
         {
             var reads = Array.ConvertAll(keys, static key => BatchCommand.Get(key));
             var results = await retries.BatchAsync(() => client.BatchAsync(reads, cancel: retries.Stop));
-            foreach (var key in keys.Where((_, index) => results[index].Outcome != CallOutcome.NotFound))
+            var soonMs = retries.Time.UtcMs() + session.Options.ToleranceMs;
+            foreach (var (key, record) in keys.Zip(results))
             {
-                // Only a listing shows the expiry.
-                var page = await retries.ReadAsync(() => client.ListAsync(key, 1, null, retries.Stop));
-                var record = page.Items.FirstOrDefault(item => RecordBytes.KeyOf(item).AsSpan().SequenceEqual(key));
-                if (record is not null && (record.ExpiresAtMs ?? long.MaxValue) > retries.Time.UtcMs() + session.Options.ToleranceMs)
+                if (record.Outcome != CallOutcome.NotFound && (record.ExpiresAt?.ToUnixTimeMilliseconds() ?? long.MaxValue) > soonMs)
                 {
                     return Written([key]);
                 }
@@ -97,6 +95,6 @@ internal sealed class WriteDetector(SessionState session, SourceFeeds feeds, Red
             removals += ServerState.RemovalsIn(await server.CallOneOptionalAsync("INFO stats"));
         }
 
-        return source.Match is [(byte)'*'] || _reportedCount > removals;
+        return source.MatchesAll || _reportedCount > removals;
     }
 }

@@ -93,6 +93,7 @@ internal static class InfoCommand
             ("arch_bits", 8 * IntPtr.Size), ("process_id", Machine.Current.Process.Id), ("run_id", Convert.ToHexStringLower(runId)[..40]),
             ("tcp_port", client.Ends.To.Port), ("server_time_usec", (now - DateTimeOffset.UnixEpoch).Ticks / TimeSpan.TicksPerMicrosecond),
             ("uptime_in_seconds", (long)(now - started).TotalSeconds), ("uptime_in_days", (now - started).Days),
+            ("flotilla_cluster_id", $"{client.Served.Gateway.Status.ClusterId:x16}"),
         ];
     }
 

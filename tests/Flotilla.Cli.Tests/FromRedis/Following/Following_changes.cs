@@ -33,14 +33,16 @@ public sealed class Following_changes : CopyTest
     }
 
     [Theory]
-    [InlineData(-10, "s behind Flotilla's")]
-    [InlineData(10, "s ahead of Flotilla's")]
-    public async Task A_wrong_clock_is_refused_before_anything_is_written(int minutes, string message)
+    [InlineData(-10), InlineData(10)]
+    public async Task A_wrong_clock_on_this_machine_does_not_change_how_long_keys_live(int minutes)
     {
-        await Redis.DoAsync("RPUSH jobs 1", "EXPIRE jobs 300");
-        await using var follow = new FollowRun(Env.With(new WrongClock(TimeSpan.FromMinutes(minutes))), Redis.Url);
-        Says(message, await follow.EndsAsync(1));
-        Assert.Empty(Cluster[0].Applied);
+        await Redis.DoAsync("RPUSH jobs 1", "EXPIRE jobs 300", "SET token 1 EX 300");
+        var env = Env.With(new WrongClock(Clock, TimeSpan.FromMinutes(minutes)));
+        await using var follow = new FollowRun(env, Redis.Url, "--quiet-period", "1ms");
+        await follow.SaysAsync("caught up");
+        await Redis.DoAsync("SADD late 1", "EXPIRE late 300");
+        await follow.FinishAsync(0);
+        await AssertLiveForAsync(TimeSpan.FromMinutes(5), "jobs", "token", "late");
     }
 
     [Fact]
@@ -184,10 +186,5 @@ public sealed class Following_changes : CopyTest
         await using var follow = new FollowRun(Env, Redis.Url, "--quiet-period", "1ms");
         await follow.SaysAsync("following: lag 0.0 s, 0 keys waiting, 0 changes/s, no writes for ");
         Assert.Equal(1, (await follow.FinishAsync(0)).Compared);
-    }
-
-    private sealed class WrongClock(TimeSpan ahead) : ManualClock(Pauses.Slept)
-    {
-        public override DateTimeOffset GetUtcNow() => base.GetUtcNow() + ahead;
     }
 }

@@ -42,7 +42,7 @@ public sealed class Following_under_faults
         var survivor = await KillLeaderAsync(flotilla);
         await writer.WritesMoreAsync();
         await writer.DisposeAsync();
-        await FinishAsync(follow);
+        await FinishAsync(follow, "Redis and Flotilla are equal. But Flotilla lacks something that Redis uses, so read the warnings first");
         int[] databases = [0, 1, 2, 3, 4, 9];
         await AssertEqualAsync([redis], survivor, databases);
     }
@@ -83,7 +83,7 @@ public sealed class Following_under_faults
             await writer.DisposeAsync();
         }
 
-        await FinishAsync(follow);
+        await FinishAsync(follow, "Redis and Flotilla are equal");
         await AssertEqualAsync([one, two, three], survivor, 0);
 
         static string Meet(RealRedis other) => $"CLUSTER MEET 127.0.0.1 {other.Port} {other.OtherPort}";
@@ -95,16 +95,16 @@ public sealed class Following_under_faults
         await using var flotilla = await RealCluster.StartAsync(3, shards: 1);
         var port = flotilla.Nodes[2].Http.Port;
         using var client = new FlotillaClient(new FlotillaClientOptions { Endpoints = [flotilla.Nodes[0].Http] });
-        var check = new TargetCheck(client, new CopyRetries(Terminal.SilentShell(), TimeSpan.FromMinutes(1)));
+        var check = new HungNodes(client, new CopyRetries(Terminal.SilentShell(), TimeSpan.FromMinutes(1)));
         await Eventually.IsTrueAsync(async () => await ReadThirdNodeAsync() is { Http: not null }, "n1 knows the address of n3");
         await flotilla.Nodes[2].AbortAsync();
         await Eventually.IsTrueAsync(async () => await ReadThirdNodeAsync() is { Alive: false }, "n3 counts as down");
-        Assert.Null(await check.FindHungNodeAsync());
+        Assert.Null(await check.FindAsync());
 
         // The kernel accepts connections for a paused process, and nobody answers them.
         using var paused = new TcpListener(IPAddress.Loopback, port);
         paused.Start();
-        Assert.StartsWith("node n3 of Flotilla hangs", await check.FindHungNodeAsync(), StringComparison.Ordinal);
+        Assert.StartsWith("node n3 of Flotilla hangs", await check.FindAsync(), StringComparison.Ordinal);
 
         async Task<NodeDocument?> ReadThirdNodeAsync() =>
             (await client.StatusAsync()).Document?.Nodes.FirstOrDefault(static node => node.Id is "n3");
@@ -116,13 +116,15 @@ public sealed class Following_under_faults
         await using var flotilla = await RealCluster.StartAsync(3, shards: 1);
         Assert.Equal(0, (await Terminal.RunAsync(["quota", "set", "cache:", "1MiB", "--evict", "--yes"], flotilla.Env)).Exit);
         using var client = new FlotillaClient(new FlotillaClientOptions { Endpoints = [flotilla.Nodes[0].Http] });
-        await new TargetCheck(client, new CopyRetries(Terminal.SilentShell(), TimeSpan.FromMinutes(1))).BeginAsync();
+        var url = RedisUrl.Parse("redis://127.0.0.1", null);
+        using var source = new RedisSource(url, [(byte)'*'], null, static _ => null!) { TargetClusterId = "" };
+        await TargetState.ReadAsync(client, source, new CopyRetries(Terminal.SilentShell(), TimeSpan.FromMinutes(1)));
 
         Assert.Equal(0, (await Terminal.RunAsync(["transfer-leader", "1", "n2"], flotilla.Env)).Exit);
         await flotilla.Nodes[2].AbortAsync();
         await flotilla.Nodes[1].AbortAsync();
-        var impatient = new TargetCheck(client, new CopyRetries(Terminal.SilentShell(), TimeSpan.FromMilliseconds(1)));
-        var failure = await Assert.ThrowsAsync<CopyException>(impatient.BeginAsync);
+        var impatient = new CopyRetries(Terminal.SilentShell(), TimeSpan.FromMilliseconds(1));
+        var failure = await Assert.ThrowsAsync<CopyException>(() => TargetState.ReadAsync(client, source, impatient));
         Assert.Contains("a shard has not reported on the quota cache:", failure.Message, StringComparison.Ordinal);
     }
 
@@ -170,10 +172,10 @@ public sealed class Following_under_faults
         return flotilla.Nodes[0].Resp!.Value.Port;
     }
 
-    private static async Task FinishAsync(FollowRun follow)
+    private static async Task FinishAsync(FollowRun follow, string reason)
     {
         var report = await follow.FinishAsync(0);
-        Assert.Equal(new SwitchVerdict(Safe: true, Conclusive: true, "Redis and Flotilla are equal"), report.Verdict);
+        Assert.Equal(new SwitchVerdict(Safe: true, Conclusive: true, reason), report.Verdict);
         Assert.DoesNotContain(ComparesAgain, follow.NewMessages, StringComparison.Ordinal);
     }
 

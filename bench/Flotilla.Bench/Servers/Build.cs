@@ -25,7 +25,7 @@ internal sealed record Build(string Program, Assembly WithItsClient)
         return new Build(program, bound);
     }
 
-    /// <summary>A project's output folder. The libraries, and the program of an earlier commit, target .NET 10.</summary>
+    /// <summary>A project's output folder. An earlier release may target .NET 10.</summary>
     private static string OutputOf(string checkout, string project)
     {
         var release = $"{checkout}/src/{project}/bin/Release";

@@ -52,6 +52,14 @@ groups:
           summary: "Shard {{ $labels.shard }} has lost its quorum: no majority of its replicas is reachable"
           description: "Start the nodes that are down. If they are permanently lost, rebuild from the rest with flotilla recover."
 
+      - alert: FlotillaSlotsWithoutOwner
+        expr: max by (job) (flotilla_slots_without_owner) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} slots of {{ $labels.job }} have no owner, so their keys are unavailable"
+          description: "Run flotilla status, which names the slots. If all nodes reach each other, run flotilla recover --all-shards."
+
       - alert: FlotillaOneFailureFromMajorityLoss
         expr: >-
           max by (job, shard) (flotilla_shard_voters_alive - floor(flotilla_shard_voters / 2)) == 1
@@ -140,7 +148,7 @@ groups:
           description: "Restart the node with more memory (--memory), or finish a pending upgrade (docs/operate/plan.md)."
 
       - alert: FlotillaDiskNearlyFull
-        expr: flotilla_disk_free_bytes < 4 * flotilla_disk_reserve_bytes
+        expr: flotilla_disk_free_bytes < flotilla_disk_reserve_bytes + 3 * clamp_max(flotilla_disk_reserve_bytes, 1073741824)
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -4,7 +4,7 @@ using static Flotilla.Client.ChangeRequests;
 
 namespace Flotilla.Client;
 
-/// <summary>Extension methods of <see cref="FlotillaClient"/> that prepare a node for removal or maintenance.</summary>
+/// <summary>Extension methods of <see cref="FlotillaClient"/> that prepare a node for removal or maintenance, or give up a shard.</summary>
 public static class FlotillaPlacement
 {
     /// <summary>
@@ -24,6 +24,20 @@ public static class FlotillaPlacement
         var path = $"/raft/plan-leave?nodeid={Uri.EscapeDataString(node)}&{ShardOf(shard)}{(revoke ? "&revoke=true" : "")}";
         var request = RepeatableChange("POST", path) with { IsAdministrative = false };
         return client.DocumentAsync(request, DocumentsJson.Default.ChangeDocument, cancel);
+    }
+
+    /// <summary>Gives up a shard of which no replica is left. Other shards take its slots, and its records are lost.</summary>
+    /// <param name="client">The client.</param>
+    /// <param name="shard">The shard.</param>
+    /// <param name="plan">The <see cref="ShardChangeDocument.Plan"/> of a dry run, or null to make that dry run.</param>
+    /// <param name="wait">How long the server waits for the slots to have an owner before it responds.</param>
+    /// <param name="cancel">Cancels the call.</param>
+    internal static ValueTask<DocumentResult<ChangeDocument>> DiscardShardAsync(
+        this FlotillaClient client, int shard, string? plan, TimeSpan wait, CancellationToken cancel)
+    {
+        var confirmation = plan is null ? "" : $"&confirm=true&plan={Uri.EscapeDataString(plan)}";
+        var request = RaftChange("recover", $"{ShardOf(shard)}&discard=true{confirmation}", wait);
+        return client.DocumentAsync(request with { IsAdministrative = plan is not null }, DocumentsJson.Default.ChangeDocument, cancel);
     }
 
     /// <summary>

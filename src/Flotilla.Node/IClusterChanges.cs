@@ -97,13 +97,14 @@ public interface IClusterChanges
 
     /// <summary>
     /// Continues a shard that lost its majority for good. The survivor with the newest log becomes its only voter. Writes that only
-    /// other replicas hold are lost.
+    /// other replicas hold are lost. Afterwards every slot has one owner, even if the shard itself needed no recovery.
     /// </summary>
     /// <param name="shard">The shard.</param>
     /// <param name="confirmed">False for a dry run: the answer says what would change.</param>
     /// <param name="timeout">How long to wait.</param>
     /// <param name="plan">The <see cref="ShardProgress.Plan"/> of a dry run: refuse if the survivors are others now. Null for any.</param>
-    Task<ChangeAnswer> RecoverAsync(ShardId shard, bool confirmed, TimeSpan timeout, string? plan = null);
+    /// <param name="discards">If no replica of the shard is left, retires the shard, and gives its slots to the others.</param>
+    Task<ChangeAnswer> RecoverAsync(ShardId shard, bool confirmed, TimeSpan timeout, string? plan = null, bool discards = false);
 
     /// <summary>Makes the leaders take snapshots of everything that they have applied.</summary>
     Task<ChangeAnswer> SnapshotAsync(ShardChoice shards, TimeSpan timeout);
@@ -161,7 +162,7 @@ public sealed record ChangeAnswer(ChangeCode Code, IReadOnlyList<ShardProgress> 
     /// <summary>An added node has a zone, and gets its share of the replicas by itself.</summary>
     public bool IsAdmitted { get; init; }
 
-    /// <summary>Sentences about the copies or the zone tolerance that a removal costs.</summary>
+    /// <summary>Sentences about the copies or the zone tolerance that a removal costs, or about the slots of a recovery.</summary>
     public IReadOnlyList<string> Warnings { get; init; } = [];
 
     /// <summary>Whether the code comes from a shard in which the change may have begun despite the refusal.</summary>

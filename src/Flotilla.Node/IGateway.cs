@@ -170,6 +170,9 @@ public sealed record ClusterStatus(
     /// <summary>Why this node makes no progress; null while it does.</summary>
     public string? StalledBecause { get; init; }
 
+    /// <summary>How many slots have had no owner for some seconds. Always 0 at a router.</summary>
+    public int SlotsWithoutOwner { get; init; }
+
     /// <summary>The nodes that do not answer this process.</summary>
     public IEnumerable<NodeId> Silent => Nodes.Where(static node => !node.Alive).Select(static node => node.Node);
 

@@ -354,6 +354,11 @@ internal static partial class NodeLog
     public static partial void GivesUpSlots(this ILogger log, ShardId shard, int slots, ShardId owner);
 
     [LoggerMessage(
+        EventId = 2413, Level = LogLevel.Information,
+        Message = "Shard {Shard} serves {Slots} slots again after a recovery, because no other shard has a newer copy of them.")]
+    public static partial void ServesRepairedSlots(this ILogger log, ShardId shard, int slots);
+
+    [LoggerMessage(
         EventId = 2401, Level = LogLevel.Information,
         Message = "Other nodes have wrong data about node {Node} (data directory {Incarnation}, RPC {Rpc}); it corrects them. "
             + "This is normal once after the directory was deleted. If it happens again and again, two processes use this name.")]

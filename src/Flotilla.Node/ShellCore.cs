@@ -111,7 +111,7 @@ internal sealed class ShellCore
         Watches = watches;
         BackupSnapshots = new BackupSnapshotCoordinator(cluster, network.Calls, options.RequestTimeout);
         Access = new ClusterAccess(cluster, new AdminClient(cluster, network.Calls));
-        Changes = new ClusterChanges(cluster, transport, network.Calls, gossip.Comparisons, Status, Access, node?.Adoption);
+        Changes = new ClusterChanges(cluster, transport, network.Calls, gossip, Status, Access, node?.Adoption);
 
         // Such a node knows all shards from its own replicas, so its status does not depend on the age of gossip.
         bool HostsEveryShard() => node is not null && cluster.Table.Shards.All(static route => route.Local is not null);

@@ -167,8 +167,11 @@ public static class FormatLevel
     /// <summary>From this level on, the files of the records are compressed, and a checkpoint may consist of several files.</summary>
     public const int CompressedRecords = 10;
 
-    /// <summary>From this level on, a recovery or a renewal of versions raises the epochs of the shard's slots to the time.</summary>
+    /// <summary>From this level on, a renewal of versions raises the epochs of the shard's slots to the time.</summary>
     public const int RenewedSlots = 11;
+
+    /// <summary>From this level on, a recovered shard serves its slots only after it has compared them with all other shards.</summary>
+    public const int SlotRepair = 11;
 
     /// <summary>From this level on, all processes refuse the certificates of a removed node, and adding the node ends that.</summary>
     public const int RemovalEndsAccess = 11;

@@ -1,8 +1,8 @@
 namespace Flotilla.Topology;
 
 /// <summary>
-/// Counts the moves of one slot. Each new owner has the next epoch (docs/internals/sharding.md). If two shards claim a slot, the higher
-/// epoch is the later one. 0 means not owned; the first owner has 1.
+/// Orders the owners of one slot. Each move raises the epoch, and so does a restore or a recovery (docs/internals/sharding.md). If two
+/// shards claim a slot, the higher epoch is the later one. 0 means not owned; the first owner has 1.
 /// </summary>
 public readonly record struct SlotEpoch(uint Value) : IComparable<SlotEpoch>
 {

@@ -52,6 +52,46 @@ public sealed class RenewalTests
         Assert.Equal(kept, restored.Machine.Get(B("kept")).Version);
     }
 
+    [Fact, Trait("Hazard", "72")]
+    public void A_renewal_raises_the_slot_epochs_to_the_seconds_since_2020()
+    {
+        var log = new LogOf(FormatLevel.RenewedSlots);
+        Assert.True(log.Step(NowMs, new ShardLogEntry.Renew(0, 5)));
+        Assert.StartsWith("220060800.1797897600.", log.One(NowMs, Put("k")).Version.ToString(), StringComparison.Ordinal);
+
+        // The clock of the lost cluster was ahead, and it has moved slots since.
+        var inBackup = new Version(300_000_007, 1_877_836_800, 9, 0);
+        Assert.True(log.Step(NowMs, new ShardLogEntry.Renew(Renewal.Above(inBackup), 6)));
+        Assert.True(log.One(NowMs, Put("k")).Version.CompareTo(inBackup) > 0);
+
+        // Released clients read no slot epoch above the highest signed number.
+        Assert.True(log.Step(NowMs, new ShardLogEntry.Renew(Renewal.MaxAbove, 7)));
+        Assert.InRange(log.One(NowMs, Put("k")).Version.SlotEpoch, 2_000_000_000U, int.MaxValue - 100_000_000U);
+    }
+
+    [Fact]
+    public void A_slot_that_moves_during_a_renewal_is_renewed_at_whichever_shard_has_it()
+    {
+        var source = new Shard(1, new MoveOptions(), AllSlots, FormatLevel.RenewedSlots);
+        var target = new Shard(2, new MoveOptions(), [], FormatLevel.RenewedSlots);
+        var moved = SlotEpochs.Of(SlotSet.Of([Slot.Of("k"u8)]), SlotEpoch.First);
+        target.Propose(ShardLogCodec.Encode(NowMs, new ShardLogEntry.Renew(0, 5)));
+        target.Commit();
+        source.Propose(ShardLogCodec.Encode(NowMs, new ShardLogEntry.Begin(source.Group, target.Id, target.Group, moved)));
+        var refusals = 0;
+        Pair.Run(source, target, each: () =>
+        {
+            var copy = source.Copy();
+            copy.Level = FormatLevel.RenewedSlots;
+            var isRenewed = copy.Renew(above: 0, id: 6, copy.LastApplied.Next);
+            Assert.Equal(source.Machine.Ownership.Frozen.IsEmpty, isRenewed);
+            Assert.True(!isRenewed || copy.Ownership.Leaving.IsEmpty);
+            refusals += isRenewed ? 0 : 1;
+        });
+        Assert.NotEqual(0, refusals);
+        Assert.Equal(target.Machine.Renewal.SlotEpoch, target.Machine.Ownership.Slots[Slot.Of("k"u8)]);
+    }
+
     [Fact]
     public void Clusters_that_are_restored_at_the_same_moment_share_no_version()
     {

@@ -51,6 +51,18 @@ tests:
           - {labels: '{alertname="FlotillaShardsUnderReplicated",severity="warning"}', value: 1}
           - {labels: '{alertname="FlotillaZoneToleranceLost",severity="warning"}', value: 1}
 
+  - name: a recovery has left slots without an owner
+    interval: 1m
+    input_series:
+      - *up
+      - *leader
+      - {series: 'flotilla_slots_without_owner{job="flotilla",instance="a"}', values: 8192x9}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{alertname="FlotillaSlotsWithoutOwner",severity="critical"}', value: 1}
+
   - name: a cluster in one zone has no zone tolerance to lose
     interval: 1m
     input_series:

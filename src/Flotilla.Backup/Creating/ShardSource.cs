@@ -7,6 +7,7 @@ using Flotilla.Backup.Transport;
 using Flotilla.Client;
 using Flotilla.Contracts;
 using Flotilla.Data;
+using Flotilla.Shards.State;
 using Flotilla.Topology;
 using Flotilla.Wire.Backups;
 
@@ -185,7 +186,7 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
         var blocks = new ShardBlocks((key, value, version, expiresAtMs) =>
         {
             records.Add(Change.Of(key, value, expiresAtMs));
-            backup.ModeEpoch = Math.Max(backup.ModeEpoch, version.ModeEpoch);
+            backup.ModeEpoch = Math.Max(backup.ModeEpoch, Renewal.Above(version));
 
             // Hidden records, such as the pages of collections, are stored but not counted.
             if (!HiddenRange.Contains(key))

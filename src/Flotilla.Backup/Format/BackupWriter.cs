@@ -56,8 +56,8 @@ internal sealed class BackupWriter : IDisposable
     public int Shards => _images.DistinctBy(static image => image.Shard).Count();
 
     /// <summary>
-    /// The highest mode epoch of the records' versions. It is the B in a version A.B.C.D, and a restore makes the new cluster issue
-    /// versions above it.
+    /// The mode epoch, the B in a version A.B.C.D, that a restore makes the new cluster exceed. Its versions are then above those of all
+    /// records.
     /// </summary>
     public uint ModeEpoch { get; set; }
 

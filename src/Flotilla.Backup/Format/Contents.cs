@@ -7,7 +7,7 @@ namespace Flotilla.Backup.Format;
 /// salted hash of a record, by which an incremental backup finds changes. The property names are part of the format.
 /// </summary>
 /// <param name="Salt">The salt of all fingerprints. An incremental backup uses the salt of its base.</param>
-/// <param name="ModeEpoch">The highest mode epoch of the records' versions.</param>
+/// <param name="ModeEpoch">The mode epoch that a renewal must exceed to get above the records' versions.</param>
 /// <param name="Base">The backup whose records this one changes; null for a full backup.</param>
 /// <param name="Images">The images of shards. Bytes outside their sections are left over from attempts that failed.</param>
 /// <param name="IgnoresTransactions">The shards were read without a backup snapshot, so a transaction may be in only some of them.</param>

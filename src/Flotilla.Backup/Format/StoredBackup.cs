@@ -35,6 +35,9 @@ internal sealed class StoredBackup : IDisposable
     /// <summary>The length of the backup's file, without its bases.</summary>
     public long Bytes => _file.Bytes;
 
+    /// <summary>The length of the file, and of all files that it builds on.</summary>
+    public long BytesWithBases => Bytes + (Base?.BytesWithBases ?? 0);
+
     /// <summary>The header, which says where the backup came from.</summary>
     public BackupHead Head { get; private set; }
 

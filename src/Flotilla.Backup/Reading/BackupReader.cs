@@ -4,6 +4,7 @@ using Flotilla.Machines;
 using Flotilla.Primitives;
 using Flotilla.Shards.Image;
 using Flotilla.Shards.Requests.Results;
+using Flotilla.Shards.State;
 using Flotilla.Topology;
 using Flotilla.Topology.Access;
 using Flotilla.Wire.Backups;
@@ -31,7 +32,7 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection) : I
     /// <summary>The number of selected records that have been read so far. Thread-safe.</summary>
     public long Records => Volatile.Read(ref _records);
 
-    /// <summary>The highest mode epoch of the versions seen so far (<see cref="Flotilla.Shards.State.Renewal"/>).</summary>
+    /// <summary>The mode epoch that a <see cref="Renewal"/> must exceed to get above the versions seen so far.</summary>
     public uint ModeEpoch { get; private set; } = backup.Contents?.ModeEpoch ?? 0;
 
     /// <summary>The largest sizes and the latest expiry among the selected records so far. Only the first pass collects them.</summary>
@@ -234,7 +235,7 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection) : I
     /// <summary>Handles a record of a file in formats 1 to 3: the second pass delivers it, and the first pass counts it.</summary>
     private void OnFrameRecord(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
-        ModeEpoch = Math.Max(ModeEpoch, version.ModeEpoch);
+        ModeEpoch = Math.Max(ModeEpoch, Renewal.Above(version));
         if (VerifiedCover is not null)
         {
             Deliver(CurrentImage, key, value, expiresAtMs);

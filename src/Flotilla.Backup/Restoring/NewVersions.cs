@@ -50,11 +50,11 @@ internal static class NewVersions
     }
 
     /// <summary>
-    /// Repeats the request for new versions until all shards have them. If the cluster can't renew its versions, the restore continues with
-    /// a warning, and the result is null as after a success. Returns a failure only if the cluster refuses this client, or is unavailable.
+    /// Repeats the request for new versions until all shards have them. Returns a failure if they do not get them in time, or if this user
+    /// may not ask for them. A cluster whose upgrade is not finished can't give them, and the restore then continues with a warning.
     /// </summary>
     /// <param name="cluster">The cluster.</param>
-    /// <param name="above">The highest mode epoch (the B in a version A.B.C.D) in the backup. New versions get a higher one.</param>
+    /// <param name="above">The mode epoch (the B in a version A.B.C.D) that new versions must exceed.</param>
     /// <param name="timeout">How long to repeat the request.</param>
     /// <param name="warn">Called if versions may be reused.</param>
     /// <param name="stop">Cancels the request.</param>
@@ -67,43 +67,46 @@ internal static class NewVersions
         while (true)
         {
             var result = await client.RenewVersionsAsync(Math.Min(above, Renewal.MaxAbove), ServerWait, stop);
-            if (result.Document is { Done: true })
+            if (result.Document is { Done: true } done)
             {
+                done.Warnings?.ToList().ForEach(warn);
                 return null;
             }
 
-            if (RetryBudget.RejectsClient(result.Outcome, result.Error))
+            if (result.Error?.Code is "needs_upgrade" or "unknown_route")
             {
-                return new RestoreOutcome.RenewalFailed(result.Outcome, result.Error);
+                warn("versions from the lost cluster may be reused: the cluster's upgrade is not finished. "
+                    + "Finish it (flotilla upgrade finish) before you restore, "
+                    + "or restart programs that hold versions, ETags or watch cursors.");
+                return null;
             }
 
             var isInProgress = result.Document is not null;
             var isUnavailable = !isInProgress && (result.Outcome is CallOutcome.Unavailable or CallOutcome.Unknown);
-            if ((isInProgress || isUnavailable) && time.GetElapsedTime(started) < timeout)
+            var mayPass = (isInProgress || isUnavailable) && !RetryBudget.RejectsClient(result.Outcome, result.Error);
+            if (mayPass && time.GetElapsedTime(started) < timeout)
             {
                 await Task.Delay(RetryPause, time, stop);
                 continue;
             }
 
-            if (isUnavailable)
-            {
-                return new RestoreOutcome.RenewalFailed(result.Outcome, result.Error);
-            }
-
-            warn(WarningOf(result.Error, result.Document?.Shards.FirstOrDefault(static shard => !shard.Done)));
-            return null;
+            return isInProgress
+                ? new RestoreOutcome.RenewalFailed(CallOutcome.Unavailable, ErrorOfUnfinished(result.Document!))
+                : new RestoreOutcome.RenewalFailed(result.Outcome, Explained(result.Error));
         }
     }
 
-    private static string WarningOf(CallError? error, ShardChangeDocument? shard)
+    private static CallError ErrorOfUnfinished(ChangeDocument change)
     {
-        var (why, remedy) = error?.Code switch
-        {
-            "needs_upgrade" or "unknown_route" =>
-                ("the cluster's upgrade is not finished", "Finish it (flotilla upgrade finish) before you restore, or restart"),
-            "forbidden" => ("only a user who may write all keys can renew versions", "Restore as such a user, or restart"),
-            _ => (error?.Message ?? $"shard {shard?.Shard}: {shard?.Detail}", "Restart"),
-        };
-        return $"versions from the lost cluster may be reused: {why}. {remedy} programs that hold versions, ETags or watch cursors.";
+        var shard = change.Shards.FirstOrDefault(static shard => !shard.Done);
+        return new CallError("timeout", $"shard {shard?.Shard} has no new record versions yet: {shard?.Detail}", Status: 0);
     }
+
+    private static CallError? Explained(CallError? error) => error is { Code: "forbidden" }
+        ? error with
+        {
+            Message = "the backup is from another cluster, so all record versions must be renewed first. "
+                + "Run the restore as a user who may write all keys",
+        }
+        : error;
 }

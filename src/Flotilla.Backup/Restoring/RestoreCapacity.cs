@@ -36,6 +36,12 @@ internal sealed class RestoreCapacity(IReadOnlyList<ShardDocument> shards)
     /// <summary>The size of all values that are restored.</summary>
     public long Bytes => _bytesBySlot.Sum();
 
+    /// <summary>
+    /// The size of the backup's files, if the nodes compress their records. They do not compress them better, so the values need at least
+    /// that much space, or else their own size.
+    /// </summary>
+    public long CompressedBytes { get; set; } = long.MaxValue;
+
     private bool LacksMajority(ShardDocument shard)
     {
         if (BytesOf(shard) <= 0)
@@ -50,7 +56,11 @@ internal sealed class RestoreCapacity(IReadOnlyList<ShardDocument> shards)
     // The node's existing data counts as free space, because all of it may be overwritten or already deleted.
     private bool LacksSpace(string node) => _disks.TryGetValue(node, out var disk) && NeededAt(node) - disk.OnDisk > disk.Room;
 
-    private long NeededAt(string node) => shards.Where(shard => shard.Voters.Contains(node, StringComparer.Ordinal)).Sum(BytesOf);
+    private long NeededAt(string node)
+    {
+        var uncompressed = shards.Where(shard => shard.Voters.Contains(node, StringComparer.Ordinal)).Sum(BytesOf);
+        return CompressedBytes < Bytes ? (long)((double)uncompressed * CompressedBytes / Bytes) : uncompressed;
+    }
 
     // A range is its first and its last slot.
     private long BytesOf(ShardDocument shard) => shard.Ranges.Sum(range => _bytesBySlot[range[0]..(range[1] + 1)].Sum());

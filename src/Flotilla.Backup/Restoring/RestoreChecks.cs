@@ -174,6 +174,10 @@ internal sealed class RestoreChecks(RestoreOptions options, IReporter reporter, 
     {
         using var validator = new RecordValidator(target, options.Selection, time.UtcMs(), OnRecordRefused);
         var acceptsAll = validator.TryWithoutReading(backup.Extremes, backup.Cover);
+        if (target.Level >= FormatLevel.CompressedRecords)
+        {
+            target.Capacity.CompressedBytes = backup.File.BytesWithBases;
+        }
 
         // The records may fit after all if some have expired, which only reading them shows.
         var lacksSpace = target.Capacity.Shortages.Any() || SmallQuotas(quotas, target).Any();

@@ -96,7 +96,9 @@ internal sealed class RestoreRun(RestoreOptions options, IReporter reporter, Tim
             return null;
         }
 
-        return await NewVersions.BeginAsync(cluster, backup.ModeEpoch, options.GiveUpAfter, ReportProblem, stop);
+        // A user who may not renew versions can still restore the cluster's own backup.
+        var failure = await NewVersions.BeginAsync(cluster, backup.ModeEpoch, options.GiveUpAfter, ReportProblem, stop);
+        return failure?.Error?.Code == "forbidden" && await NewVersions.IsOwnAsync(cluster, backup.File, store, stop) ? null : failure;
     }
 
     private async Task<RestoreOutcome> WriteRecordsAsync(RestorePlan plan)

@@ -1,5 +1,6 @@
 using Flotilla.Cli.Flags;
 using Flotilla.Client;
+using Flotilla.Contracts.Http;
 using Flotilla.Server;
 using Flotilla.Server.Status;
 
@@ -11,19 +12,23 @@ internal sealed class RecoverCommand : CliCommand
     private static readonly TimeSpan WaitTimeout = TimeSpan.FromSeconds(5);
 
     private static readonly Flag<int> Shard = new("--shard", "N", "The shard that has lost its majority", Readers.Number(1, 1_000_000));
-    private static readonly Toggle AllShards = new("--all-shards", "Recover every shard that has no leader");
+    private static readonly Toggle AllShards =
+        new("--all-shards", "Recover every shard that has no leader, and all slots without an owner");
+    private static readonly Toggle Discard =
+        new("--discard", "If no replica of the shard is left, give up its records, and let the other shards take its slots")
+        { IsOnlyTyped = true };
     private static readonly Toggle Yes = new("--yes", "Do not ask for confirmation");
 
     public RecoverCommand()
         : base(
             "recover",
             "Recovers a shard that has permanently lost its majority (quorum). "
-                + "The surviving replica with the newest log becomes the only member. "
-                + "The command shows what may be lost, and asks for confirmation first.",
+                + "The surviving replica with the newest log becomes the only member, and each slot continues with its newest copy. "
+                + "The command shows which slots lose what, and asks for confirmation first.",
             "flotilla recover --shard 2", "shows what would be lost, and asks for confirmation",
             "flotilla recover --all-shards --yes", "recovers every shard that has no leader, without asking")
     {
-        Use(Shard, AllShards, Yes);
+        Use(Shard, AllShards, Discard, Yes);
         Use(CommonFlags.Client);
     }
 
@@ -37,6 +42,11 @@ internal sealed class RecoverCommand : CliCommand
             throw new UsageException("give either --shard N or --all-shards");
         }
 
+        if (invocation.Get(Discard) && !hasShard)
+        {
+            throw new UsageException("--discard gives up all records of a shard, so name that shard with --shard N");
+        }
+
         using var client = new FlotillaClient(
             CommonFlags.ClientOptions(invocation) with
             {
@@ -44,7 +54,7 @@ internal sealed class RecoverCommand : CliCommand
                 Timeout = TimeSpan.FromSeconds(12),
             });
         int[] shards = [givenShard];
-        if (invocation.Get(AllShards))
+        if (!hasShard)
         {
             var config = await client.ConfigAsync(shell.Stop);
             if (config.Document is null)
@@ -52,13 +62,7 @@ internal sealed class RecoverCommand : CliCommand
                 return CommonFlags.Explain(invocation, config.Outcome, config.Error);
             }
 
-            // A surviving node that led a shard is still named as its leader, so also select the shards that lack a majority.
-            var deadNodes = config.Document.Nodes
-                .Where(static node => !node.Alive)
-                .Select(static node => node.Id)
-                .ToHashSet(StringComparer.Ordinal);
-            shards = [.. config.Document.Shards
-                .Where(shard => shard.Leader is null || !ClusterProblems.HasMajority(shard, deadNodes)).Select(static shard => shard.Id)];
+            shards = await ShardsToRecoverAsync(client, config.Document, shell.Stop);
             if (shards.Length == 0)
             {
                 await shell.Err.WriteLineAsync("Every shard has a leader: nothing to recover.");
@@ -86,6 +90,21 @@ internal sealed class RecoverCommand : CliCommand
         return exit == ExitCode.Unavailable && recovered.Count > 0 ? ExitCode.Failed : exit;
     }
 
+    private static async Task<int[]> ShardsToRecoverAsync(FlotillaClient client, ConfigDocument config, CancellationToken stop)
+    {
+        // A surviving node that led a shard is still named as its leader, so also select the shards that lack a majority.
+        var deadNodes = config.Nodes.Where(static node => !node.Alive).Select(static node => node.Id).ToHashSet(StringComparer.Ordinal);
+        var leaderless = config.Shards.Where(shard => shard.Leader is null || !ClusterProblems.HasMajority(shard, deadNodes)).ToList();
+        if (leaderless.Count > 0 || config.Shards is not [var first, ..])
+        {
+            return [.. leaderless.Select(static shard => shard.Id)];
+        }
+
+        // The recovery of any shard also repairs slots without an owner. Its dry run is refused if there are none.
+        var dryRun = await client.RecoverAsync(first.Id, confirm: false, WaitTimeout, stop);
+        return dryRun.Error?.Code == "bad_request" ? [] : [first.Id];
+    }
+
     /// <summary>
     /// Asks what the recovery of each shard would do, or with <paramref name="confirm"/> carries it out. A "plan" is the server's token
     /// for the recovery that it has described; sending it back confirms exactly that recovery. Returns the shards that succeeded, each with
@@ -94,13 +113,15 @@ internal sealed class RecoverCommand : CliCommand
     private static async Task<(List<(int Shard, string? Plan)> Succeeded, int Exit)> RequestForEachAsync(
         Invocation invocation, FlotillaClient client, IReadOnlyList<(int Shard, string? Plan)> shards, bool confirm)
     {
+        var shell = invocation.Shell;
         var succeeded = new List<(int Shard, string? Plan)>();
         var exit = ExitCode.Done;
+
+        // Each response describes the slots of the whole cluster, so only the last one is shown.
+        IReadOnlyList<string> aboutSlots = [];
         foreach (var (shard, plan) in shards)
         {
-            var result = plan is null
-                ? await client.RecoverAsync(shard, confirm, WaitTimeout, invocation.Shell.Stop)
-                : await client.ConfirmRecoveryAsync(shard, plan, WaitTimeout, invocation.Shell.Stop);
+            var result = await RequestAsync(shard, plan);
             if (result.Document is not { } change)
             {
                 var failure = CommonFlags.Explain(invocation, result.Outcome, result.Error, "flotilla status shows the shard's members");
@@ -115,13 +136,31 @@ internal sealed class RecoverCommand : CliCommand
             }
 
             succeeded.Add((shard, change.Shards is [var shown] ? shown.Plan : null));
+            aboutSlots = change.Warnings ?? [];
             foreach (var progress in change.Shards)
             {
-                var line = Printable.Field($"shard {progress.Shard}: {progress.Detail}.");
-                await (confirm ? invocation.Shell.Out : invocation.Shell.Err).WriteLineAsync(line);
+                await (confirm ? shell.Out : shell.Err).WriteLineAsync(Printable.Field($"shard {progress.Shard}: {progress.Detail}."));
             }
         }
 
+        foreach (var sentence in aboutSlots)
+        {
+            await shell.Err.WriteLineAsync(Printable.Field(sentence));
+        }
+
         return (succeeded, exit);
+
+        ValueTask<DocumentResult<ChangeDocument>> RequestAsync(int shard, string? plan)
+        {
+            var isRepairOfSlots = confirm && plan is null;
+            if (invocation.Get(Discard) && !isRepairOfSlots)
+            {
+                return client.DiscardShardAsync(shard, plan, WaitTimeout, shell.Stop);
+            }
+
+            return plan is null
+                ? client.RecoverAsync(shard, confirm, WaitTimeout, shell.Stop)
+                : client.ConfirmRecoveryAsync(shard, plan, WaitTimeout, shell.Stop);
+        }
     }
 }

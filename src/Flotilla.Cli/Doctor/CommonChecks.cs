@@ -32,7 +32,8 @@ internal static class CommonChecks
             return Bad("disk", found + remedy);
         }
 
-        var recommended = 4 * reserve;
+        // The reserve includes a copy of the largest shard, so on a large disk a multiple of it would warn far too early.
+        var recommended = reserve + (3 * Math.Min(reserve, 1L << 30));
         return free < recommended ? Warning("disk", $"{found}{remedy} Keep {Size(recommended)} free.") : Ok("disk", found);
     }
 

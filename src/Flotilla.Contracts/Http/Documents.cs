@@ -413,7 +413,8 @@ public sealed record ChangeDocument(string? Node, bool Done, IReadOnlyList<Shard
     public bool? Admitted { get; init; }
 
     /// <summary>
-    /// Gets warnings about the replicas or the zone fault tolerance that removing the node costs; null if there are none.
+    /// Gets warnings about the replicas or the zone fault tolerance that removing the node costs, or about the slots that a recovery
+    /// affects; null if there are none.
     /// </summary>
     public IReadOnlyList<string>? Warnings { get; init; }
 }

@@ -33,6 +33,12 @@ public static class StatusKinds
     /// <summary>Two shards have the same number.</summary>
     public const string DuplicateShard = "duplicate_shard";
 
+    /// <summary>No shard owns some slots.</summary>
+    public const string SlotsWithoutOwner = "slots_without_owner";
+
+    /// <summary>The repair of the slots after a recovery waits for shards without a leader.</summary>
+    public const string RecoveryUnfinished = "recovery_unfinished";
+
     /// <summary>A transaction keeps keys locked while it waits for another shard.</summary>
     public const string StuckTransaction = "stuck_transaction";
 

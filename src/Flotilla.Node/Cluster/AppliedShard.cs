@@ -53,6 +53,12 @@ internal sealed record AppliedShard(
     /// <summary>Whether the shard's moves are paused, so that it starts no new ones.</summary>
     public bool IsPaused { get; init; }
 
+    /// <inheritdoc cref="ShardDescriptor.IsRecovering"/>
+    public bool IsRecovering { get; init; }
+
+    /// <inheritdoc cref="ShardDescriptor.Revivals"/>
+    public int Revivals { get; init; }
+
     /// <summary>The users and permissions in the shard's log.</summary>
     public AccessPages Access { get; init; } = AccessPages.Empty;
 
@@ -101,6 +107,8 @@ internal sealed record AppliedShard(
             FormatLevel = Configuration.Level,
             RingVersion = RingVersion,
             IsPaused = IsPaused,
+            IsRecovering = IsRecovering,
+            Revivals = Revivals,
             Access = Access,
             AccessVersions = Access.Versions,
         };

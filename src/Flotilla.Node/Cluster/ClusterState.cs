@@ -207,6 +207,19 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
     public bool HasAnnouncedShutdown(NodeId node, Incarnation directory, ulong boot) =>
         Volatile.Read(ref _lastShutdowns).TryGetValue(node, out var last) && last == (directory, boot);
 
+    /// <summary>Stores all that another node has published about itself. Returns true if its addresses are new.</summary>
+    public bool Learn(NodeRecord record)
+    {
+        var node = new NodeId(record.Node);
+        var hasNewAddress = Learn(node, NodeAddresses.Of(record));
+        LearnShutdown(node, new Incarnation(record.Incarnation), record.Boot, record.IsShuttingDown);
+        LearnAvoidsLeadership(node, record.AvoidsLeadership);
+        LearnLoad(node, record.Load);
+        LearnTraits(node, record.Traits);
+        LearnDirectory(node, new Incarnation(record.Incarnation));
+        return hasNewAddress;
+    }
+
     /// <summary>Whether this or another node has begun a graceful shutdown. Releases before 1.10.0 do not say.</summary>
     public bool IsShuttingDown(NodeId node) => node == Self
         ? (Volatile.Read(ref _ownAvoidanceReasons) & (int)AvoidanceReason.Leaves) != 0

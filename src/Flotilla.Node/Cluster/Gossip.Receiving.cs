@@ -71,7 +71,7 @@ internal sealed partial class Gossip
                 return;
             }
 
-            LostUsers.ForgetAfterRecovery(message, _gossiper, _cluster.Access);
+            LostNews.ForgetAfterRecovery(message, _gossiper, _cluster);
             var output = _gossiper.Receive(from.Node.Value, message);
             HandleOutput(output);
             if (message is not GossipMessage.Difference)

@@ -171,6 +171,13 @@ internal sealed partial class Gossip : IAsyncDisposable
         }
     }
 
+    /// <summary>Publishes the descriptor of a shard that has no replica left to do so.</summary>
+    public void PublishFor(ShardDescriptor shard)
+    {
+        using var scope = _gate.EnterScope();
+        HandleOutput(_gossiper.Publish(shard), toAll: true);
+    }
+
     /// <summary>Connects to all known nodes.</summary>
     public void ConnectAll()
     {
@@ -395,13 +402,8 @@ internal sealed partial class Gossip : IAsyncDisposable
             var node = new NodeId(record.Node);
             if (node != _cluster.Self)
             {
-                hasNewAddress |= _cluster.Learn(node, NodeAddresses.Of(record));
-                _cluster.LearnShutdown(node, new Incarnation(record.Incarnation), record.Boot, record.IsShuttingDown);
-                _cluster.LearnAvoidsLeadership(node, record.AvoidsLeadership);
-                _cluster.LearnLoad(node, record.Load);
                 _hasRoutingNews |= _cluster.ZoneOf(node) != record.Traits.Zone; // A new zone must reach the stored table.
-                _cluster.LearnTraits(node, record.Traits);
-                _cluster.LearnDirectory(node, new Incarnation(record.Incarnation));
+                hasNewAddress |= _cluster.Learn(record);
             }
         }
 

@@ -53,7 +53,7 @@ internal sealed class KnownAccess
 
     /// <summary>
     /// Lets the next news replace the document, whatever its version. That is needed if the data directory was found to belong to another
-    /// process, and perhaps to another cluster, and for <see cref="LostUsers"/>.
+    /// process, and perhaps to another cluster, and for <see cref="LostNews"/>.
     /// </summary>
     public void Forget()
     {

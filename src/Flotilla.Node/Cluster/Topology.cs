@@ -34,6 +34,7 @@ internal sealed class Topology(ClusterState cluster)
         || (old.State, old.Mode, old.Leader, old.RingDigest, old.ConfigurationIndex)
             != (next.State, next.Mode, next.Leader, next.RingDigest, next.ConfigurationIndex)
         || old.AccessVersion != next.AccessVersion
+        || old.IsRecovering != next.IsRecovering
         || !old.Slots.Equals(next.Slots)
         || !old.InSync.SequenceEqual(next.InSync)
         || !old.EpochVoters.SequenceEqual(next.EpochVoters);

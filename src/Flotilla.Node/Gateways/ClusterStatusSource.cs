@@ -37,6 +37,9 @@ internal sealed class ClusterStatusSource(ClusterState cluster, PeerTransport ne
     /// <summary>See <see cref="ClusterStatus.StalledBecause"/>.</summary>
     public Func<string?>? StalledBecause { get; init; }
 
+    /// <summary>See <see cref="ClusterStatus.SlotsWithoutOwner"/>.</summary>
+    public Func<int> SlotsWithoutOwner { get; set; } = static () => 0;
+
     /// <summary>How full the memory is; null for a router.</summary>
     public Func<MemoryStatus>? Memory { get; init; }
 
@@ -60,6 +63,7 @@ internal sealed class ClusterStatusSource(ClusterState cluster, PeerTransport ne
             {
                 Routers = cluster.Routers,
                 StalledBecause = StalledBecause?.Invoke(),
+                SlotsWithoutOwner = SlotsWithoutOwner(),
                 Memory = Memory?.Invoke(),
                 LastBackup = LastBackup?.Invoke(),
                 HighestShard = cluster.HighestShard,

@@ -53,6 +53,9 @@ internal sealed class NodeOperations : IAsyncDisposable
         var diverged = new DivergedShards(replicas.Host, log);
         var removed = new RemovedReplicas(cluster, statusSource.Survey, replicas, client, state.Deleted, state.Flags.Replicas, log);
         var diskReport = new DiskReport(cluster, replicas, removed, directorySize, log);
+        var repairer = new SlotRepairer(cluster, calls, gossip, replicas.Host, log);
+        var unowned = new UnownedSlots(cluster, gossip);
+        statusSource.SlotsWithoutOwner = () => unowned.Slots.Count;
         var servesOneShard = options.Single is not null;
         _tasks =
         [
@@ -68,7 +71,9 @@ internal sealed class NodeOperations : IAsyncDisposable
             new LeaderMover(options, cluster, replicas.Host.Loops, log),
             new ShardController(cluster, gossip, replicas, state.Flags.Replicas, servesOneShard, log),
             new LevelKeeper(cluster, replicas.Host, Admin),
-            new RetiredShards(cluster, replicas, options.RetiredTimeout),
+            new RetiredShards(cluster, gossip, replicas, options.RetiredTimeout),
+            repairer,
+            unowned,
             statusSource.Survey.Silences,
             diskReport,
         ];
@@ -97,7 +102,7 @@ internal sealed class NodeOperations : IAsyncDisposable
             .. DoubledShards.Warnings(gossip.View)
                 .Select(static text => new StatusProblem(StatusProblem.Warning, text) { Kind = StatusKinds.DuplicateShard }),
             .. SecurityWarnings.Of(process, options.Credentials, options.Auth, access),
-            .. diverged.Problems,
+            .. diverged.Problems, .. repairer.Problems, .. unowned.Problems,
             .. meters.Problems, .. diskReport.Problems, .. removed.Problems,
             .. TransactionsStatus.Problems(replicas.Host.Replicas.Select(static replica => replica.Status)),
             .. QuotaWarnings.Of(replicas.Host.Replicas.Select(static replica => replica.Status), cluster.Quotas()),

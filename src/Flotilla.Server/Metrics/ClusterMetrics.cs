@@ -40,6 +40,9 @@ internal sealed class ClusterMetrics : IDisposable
             "flotilla_shard_replicas_differ", DivergenceOfEach, null,
             "1 while the shard refuses writes because its replicas have diverged.");
         _meter.CreateObservableGauge(
+            "flotilla_slots_without_owner", () => Status.SlotsWithoutOwner, null,
+            "Slots that no shard owns, as far as this node knows. Their keys can be neither read nor written.");
+        _meter.CreateObservableGauge(
             "flotilla_problems", Problems, null,
             "Problems that this process knows of, by level: bad for an outage, and warning for a problem that may cause one.");
         _meter.CreateObservableGauge(

@@ -3,6 +3,7 @@ using Flotilla.Raft;
 using Flotilla.Registers.Epochs;
 using Flotilla.Shards.State;
 using Flotilla.Shards.State.Epochs;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.State.Watching;
 using Flotilla.Topology.Descriptors;
 
@@ -75,9 +76,19 @@ internal sealed class ShardSteps(StateMachine machine, Expiration expiration)
             yield break;
         }
 
-        if (entry.Step is ShardLogEntry.Freeze)
+        if (entry.Step is ShardLogEntry.Freeze or ShardLogEntry.RecoveryStep)
         {
             machine.Guards.Holds.EndAll();
+        }
+
+        if (entry.Step is ShardLogEntry.RecoveryStep recovery)
+        {
+            foreach (var pause in new RecoveryRules(machine).Apply(recovery, index))
+            {
+                yield return pause;
+            }
+
+            yield break;
         }
 
         ApplyToOwnership(entry.Step, index);
@@ -94,6 +105,7 @@ internal sealed class ShardSteps(StateMachine machine, Expiration expiration)
     {
         var logTimeMs = machine.LogTimeMs;
         var modeBefore = machine.Ownership.Mode;
+        var slotsBefore = machine.Ownership.Slots.Slots;
         machine.LastStepTook = step is ShardLogEntry.Renew renew
             ? machine.Renew(renew.Above, renew.Id, index)
             : machine.MoveRules.Apply(step, index, ref logTimeMs);
@@ -101,7 +113,7 @@ internal sealed class ShardSteps(StateMachine machine, Expiration expiration)
         machine.Store.Quotas.Follow(machine.Ownership.Quotas, machine.Ownership.Slots.Slots);
         if (machine.LastStepTook && step is ShardLogEntry.Accept accept)
         {
-            machine.AdoptRenewal(accept.Renewal);
+            machine.AdoptRenewal(accept.Renewal, machine.Ownership.Slots.Slots.Except(slotsBefore));
             AdoptWallTimeOfSource(accept.ReachedWallMs);
         }
 

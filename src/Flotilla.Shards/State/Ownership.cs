@@ -11,7 +11,7 @@ namespace Flotilla.Shards.State;
 /// <summary>
 /// The replicated metadata of a shard: which slots it owns, which slots are moving to or from other shards, and its state, mode, quotas and
 /// users. It is part of the state machine, so only that thread may use it. Only <see cref="ShardLogEntry"/>s change it.
-/// <para>A slot's <em>epoch</em> rises by one with each new owner. A move is <em>settled</em> once both shards know its outcome and have
+/// <para>A slot's <em>epoch</em> rises with each new owner. A move is <em>settled</em> once both shards know its outcome and have
 /// dropped it. A <em>lineage</em> is a number for slots that arrived together with the same copies of client sessions, which deduplicate
 /// the retries of writes to these slots.</para>
 /// <para>In a move, the target shard <em>stages</em> the data: it stores the data without serving it. The source then <em>freezes</em> the
@@ -76,7 +76,19 @@ public sealed class Ownership
     /// <summary>The slots that this shard owns, including frozen ones.</summary>
     public SlotEpochs Slots { get; private set; }
 
-    /// <summary>Slots that are owned here, but served by nobody until their move is decided.</summary>
+    /// <summary>Owned slots that are not served until a repair has shown that no other shard has a newer copy of them.</summary>
+    public SlotSet Unconfirmed { get; internal set; } = SlotSet.Empty;
+
+    /// <summary>Whether the log may have lost entries that other shards depend on, and the repair of the slots has not ended.</summary>
+    public bool IsRolledBack { get; internal set; }
+
+    /// <inheritdoc cref="ShardDescriptor.Revivals"/>
+    public int Revivals { get; internal set; }
+
+    /// <summary>Whether the shard waits for a repair of the slots (<see cref="RecoveryRules"/>).</summary>
+    public bool IsRecovering => IsRolledBack || !Unconfirmed.IsEmpty;
+
+    /// <summary>Slots that are owned here, but not served: until their move is decided, or because they are unconfirmed.</summary>
     public SlotSet Frozen { get; private set; } = SlotSet.Empty;
 
     /// <summary>Slots in an undecided move from here.</summary>
@@ -97,8 +109,8 @@ public sealed class Ownership
     /// <summary>Whether a move is in progress, the outcome of a move is not settled yet, or data must be purged.</summary>
     internal bool HasMoves => !IsSettled || !ToPurge.IsEmpty;
 
-    /// <summary>Whether no move is in progress and the outcomes of all moves are settled.</summary>
-    public bool IsSettled => OutgoingByBegin.Count == 0 && IncomingById.Count == 0;
+    /// <summary>Whether no move or repair is in progress, and the outcomes of all moves are settled.</summary>
+    public bool IsSettled => OutgoingByBegin.Count == 0 && IncomingById.Count == 0 && !IsRecovering;
 
     // These are lists, since the loop enumerates them several times in each pass during a move, and a tree would allocate.
     internal SortedList<LogIndex, OutgoingMove> OutgoingByBegin { get; } = [];
@@ -147,7 +159,7 @@ public sealed class Ownership
     /// <summary>The lineage number that identifies the sessions with which a slot arrived; 0 for none.</summary>
     internal int LineageOf(Slot slot) => _lineages.GetValueOrDefault(slot.Value);
 
-    /// <summary>The move of a frozen slot.</summary>
+    /// <summary>The move of a frozen slot that is not unconfirmed.</summary>
     internal OutgoingMove FrozenBy(Slot slot) => Outgoing.First(m => m.Phase == OutgoingPhase.Frozen && m.Slots.Slots.Contains(slot));
 
     /// <summary>The slots that the shard serves: owned and not frozen.</summary>
@@ -201,6 +213,34 @@ public sealed class Ownership
         }
     }
 
+    /// <summary>Becomes the owner of slots without a move. No copies of sessions serve them.</summary>
+    internal void Adopt(SlotEpochs slots) => Slots = Slots.With(slots);
+
+    /// <summary>Raises the epochs of those of these owned slots that are below <paramref name="lowest"/>.</summary>
+    internal void RaiseEpochs(SlotSet slots, SlotEpoch lowest) =>
+        Slots = Slots.With(SlotEpochs.Of(SlotSet.Of(slots.Slots().Where(slot => Slots[slot] < lowest)), lowest));
+
+    /// <summary>Aborts an undecided move to here. Its staged records will be purged.</summary>
+    internal void Abort(IncomingMove move)
+    {
+        Purge.Pending = Purge.Pending.Union(move.Slots.Slots);
+        move.Decide(IncomingPhase.Aborted);
+    }
+
+    /// <summary>Forgets moves to here, and aborts those of them that are undecided.</summary>
+    internal void RemoveIncoming(Func<MoveId, bool> isRemoved)
+    {
+        foreach (var move in Incoming.Where(move => isRemoved(move.Id)).ToArray())
+        {
+            if (move.IsUndecided)
+            {
+                Abort(move);
+            }
+
+            IncomingById.Remove(move.Id);
+        }
+    }
+
     /// <summary>Hands slots over to another shard.</summary>
     /// <param name="slots">The slots with their epochs at the new owner.</param>
     /// <param name="targetShard">The new owner.</param>
@@ -209,6 +249,7 @@ public sealed class Ownership
     internal void Give(SlotEpochs slots, ShardId targetShard, GroupId target, LogIndex frozenAt)
     {
         Slots = Slots.Without(slots.Slots);
+        Unconfirmed = Unconfirmed.Except(slots.Slots);
         foreach (var (slot, epoch) in slots.Entries())
         {
             _lineages.Remove(slot.Value);
@@ -286,7 +327,7 @@ public sealed class Ownership
     internal void Recount()
     {
         Leaving = Union(Outgoing.Where(m => m.Phase is OutgoingPhase.Copying or OutgoingPhase.Frozen).Select(m => m.Slots.Slots));
-        Frozen = Union(Outgoing.Where(m => m.Phase == OutgoingPhase.Frozen).Select(m => m.Slots.Slots));
+        Frozen = Union(Outgoing.Where(m => m.Phase == OutgoingPhase.Frozen).Select(m => m.Slots.Slots)).Union(Unconfirmed);
         Staged = Union(Incoming.Where(m => m.IsUndecided).Select(m => m.Slots.Slots));
     }
 

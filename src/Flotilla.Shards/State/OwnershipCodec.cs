@@ -22,6 +22,7 @@ namespace Flotilla.Shards.State;
 ///             [access:varint (1 or more)  document:bytes]   users and permissions (AccessPages), if there is a version
 ///             [quotas]                                      QuotaTable, if there is a version; without users, a 0 comes before
 ///             [offset:zigzag varint  setBackFrom:varint  setBackBy:varint]   ShardTime, unless all are 0; always after quotas
+///             [isRolledBack:u8 (0, 1)  unconfirmed:set  intact:set  revivals:varint]   unless all are 0 or empty; always after the time
 /// outgoing  = begin:varint  phase:u8  shard:varint  group:varint  [slots, if open or frozen]
 ///             [frozenAt:varint  frozenTime:varint (ms)  sessions, if frozen]
 /// incoming  = id  phase:u8  shard:varint  [attempt  chunks:varint  slots  sets  sessions, if it is not decided]
@@ -176,7 +177,9 @@ internal static class OwnershipCodec
     {
         // These fields have no tags. So if one of them is written, all fields before it must be written too.
         // Earlier releases never read these fields, because they need a format level that those releases refuse.
-        var withTime = !forBackup && ownership.Time != default;
+        // A backup must know which slots are unconfirmed, because it may not take them from this shard.
+        var withRecovery = ownership.IsRecovering || (!forBackup && (!ownership.Purge.Intact.IsEmpty || ownership.Revivals > 0));
+        var withTime = withRecovery || (!forBackup && ownership.Time != default);
         var withQuotas = withTime || (!forBackup && ownership.Quotas.Version > 0);
         var hasRingSettings = ownership.RingVersion > Ring.First || ownership.IsPaused;
         if (hasRingSettings || ownership.AccessVersion > 0 || withQuotas)
@@ -206,6 +209,14 @@ internal static class OwnershipCodec
             to.Varint((ulong)ownership.Time.SetBackFromMs);
             to.Varint((ulong)ownership.Time.SetBackByMs);
         }
+
+        if (withRecovery)
+        {
+            to.Byte(ownership.IsRolledBack ? (byte)1 : (byte)0);
+            to.Set(ownership.Unconfirmed);
+            to.Set(ownership.Purge.Intact);
+            to.Varint((uint)ownership.Revivals);
+        }
     }
 
     private static void ReadOptionalFields(ref EncodedReader<MalformedImageException> reader, Ownership ownership)
@@ -231,6 +242,14 @@ internal static class OwnershipCodec
         {
             var offsetMs = Encoded.UnZigZag(reader.Varint(long.MaxValue));
             ownership.Time = new ShardTime(offsetMs, (long)reader.Varint(long.MaxValue), (long)reader.Varint(long.MaxValue));
+        }
+
+        if (reader.Remaining > 0)
+        {
+            ownership.IsRolledBack = reader.Byte() == 1;
+            ownership.Unconfirmed = reader.Set();
+            ownership.Purge.Intact = reader.Set();
+            ownership.Revivals = reader.Int32(0, int.MaxValue);
         }
     }
 

@@ -1,4 +1,5 @@
 using Flotilla.Primitives;
+using Flotilla.Topology;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.State;
@@ -7,8 +8,8 @@ namespace Flotilla.Shards.State;
 /// Starts a new range of record versions and watch cursors for a shard that has lost data, so that it never issues a version or cursor that
 /// a client may still hold from the lost data. <c>flotilla restore</c> requests a renewal for each shard. A <em>recovery</em>, which forces
 /// a shard that has lost its quorum to continue from a surviving replica, includes one.
-/// <para>A renewal raises the <em>mode epoch</em>, the second number of each version, and embeds a <see cref="Mark"/> in the last
-/// number.</para>
+/// <para>A renewal raises the <em>slot epoch</em> and the <em>mode epoch</em>, the first two numbers of each version, and embeds a
+/// <see cref="Mark"/> in the last number.</para>
 /// </summary>
 /// <remarks>
 /// <para>A version is <c>slotEpoch.modeEpoch.counter.sub</c>. In one history the log never gives a version of a key twice: each slot
@@ -18,7 +19,9 @@ namespace Flotilla.Shards.State;
 /// <item><b>Versions rise.</b> The new mode epoch is above the shard's present one and, unless clocks are wrong, above all of the lost
 /// history: it is the Unix time in seconds, whereas a mode switch raises the mode epoch only by one. Choosing it needs neither the lost
 /// data nor the flags of the first start. The later of the log time and the leader's clock counts, so a slow clock alone does no harm. If
-/// an earlier renewal used a fast clock, a restore still gets above all versions in its backup.</item>
+/// an earlier renewal used a fast clock, a restore still gets above all versions in its backup. From
+/// <see cref="FormatLevel.RenewedSlots"/> on, the same holds for the <see cref="SlotEpoch"/>, which a move raises by one: it counts seconds
+/// too, and no slot moves once a second for long.</item>
 /// <item><b>Versions differ, whatever the clocks say.</b> From then on, the last part of each version contains the renewal's
 /// <see cref="Mark"/>. Clusters that are restored within the same second have different marks, except one pair in 65,535.</item>
 /// <item><b>No write comes in between.</b> A recovery's renewal is the effect of the entry with which the recovery begins. So the
@@ -27,7 +30,8 @@ namespace Flotilla.Shards.State;
 /// more.</item>
 /// <item><b>Moves keep rules 1 and 2.</b> A shard hands over its renewal with its slots (<see cref="ShardLogEntry.Accept"/>).
 /// A target shard with an older renewal adopts it. Otherwise a new shard would begin with mode epoch 0, and repeat versions that a lost
-/// shard gave for the same slot epoch.</item>
+/// shard gave for the same slot epoch. The target also raises the arriving slots to its renewal's slot epoch, because their source may not
+/// be renewed yet.</item>
 /// <item><b>Watch positions rise too.</b> Events are counted from <see cref="EventsFrom"/>, which allows for more entries than any
 /// log can have. So an old cursor is before the first event that is kept, however far either log has grown. The log of a target goes
 /// on, so a move does not change its positions.</item>
@@ -59,6 +63,15 @@ public readonly record struct Renewal(uint ModeEpoch, ulong Id, ulong EventsFrom
     public const uint MaxAbove = MaxModeEpochByClock;
 
     /// <summary>
+    /// The Unix time in seconds from which slot epochs count: the start of 2020. Released clients read slot epochs only up to
+    /// <see cref="int.MaxValue"/>, which the Unix time itself exceeds in 2038.
+    /// </summary>
+    private const uint SlotEpochOrigin = 1_577_836_800;
+
+    /// <summary>The highest slot epoch of a renewal, which the clock reaches in 2083. It leaves 134 million epochs for moves.</summary>
+    private const uint MaxSlotEpoch = int.MaxValue - (1 << 27);
+
+    /// <summary>
     /// A watch position is a time of <see cref="MsBits"/> bits, followed by this many bits for the log entries after that time.
     /// </summary>
     private const int EntriesPerMsBits = 20;
@@ -73,11 +86,21 @@ public readonly record struct Renewal(uint ModeEpoch, ulong Id, ulong EventsFrom
     /// <summary>The shard was never renewed.</summary>
     public bool IsNone => Id == 0;
 
+    /// <summary>The lowest slot epoch of later versions, from <see cref="FormatLevel.RenewedSlots"/> on.</summary>
+    public SlotEpoch SlotEpoch => new((uint)Math.Clamp((long)ModeEpoch - SlotEpochOrigin, 1, MaxSlotEpoch));
+
     /// <summary>The difference between two neighbouring results of <see cref="SubOf"/>.</summary>
     public ulong SubStep => SubOf(1) - SubOf(0);
 
     /// <summary>The number that is embedded in all versions after this renewal; 0 without a renewal.</summary>
     public ushort Mark => IsNone ? (ushort)0 : (ushort)(1 + (Id % ushort.MaxValue));
+
+    /// <summary>The mode epoch that a renewal must exceed, so that all later versions are above this one.</summary>
+    public static uint Above(Version version)
+    {
+        var bySlotEpoch = version.SlotEpoch > 1 ? Math.Min(version.SlotEpoch, MaxSlotEpoch) + SlotEpochOrigin : 0;
+        return Math.Max(version.ModeEpoch, bySlotEpoch);
+    }
 
     /// <summary>The next renewal.</summary>
     /// <param name="present">The present mode epoch.</param>

@@ -40,6 +40,8 @@ namespace Flotilla.Shards.State;
 ///   26 Evict    count:varint  count × (key:bytes  version)                         since format level 9
 ///   27 SetOffset  offset:zigzag varint (ms, below 2^63)                            since format level 10
 ///   28 Accept   as 10, and then  reachedWall:varint (ms, not 0)      29 Accept  as 21, and then the same      since format level 10
+///   30 BeginRecovery     31 Claim  slots     32 Confirm  slots  above:varint                  since format level 11
+///   33 ForgetMoves  source:varint            34 EndRecovery                                   since format level 11
 /// id      = source:varint  begin:varint             attempt = term:varint  number:varint
 /// set     = ranges:varint  ranges × (gap:varint  length:varint (1 or more))    gap: slots that are not in it before the range
 /// slots   = set   runs of (epoch:varint (1 or more)  count:varint), neighbours with different epochs, over the set's slots
@@ -199,6 +201,25 @@ public static class ShardLogCodec
                 }
 
                 break;
+            case ShardLogEntry.BeginRecovery:
+                writer.Byte(Kind.BeginRecovery);
+                break;
+            case ShardLogEntry.Claim s:
+                writer.Byte(Kind.Claim);
+                writer.Slots(s.Slots);
+                break;
+            case ShardLogEntry.Confirm s:
+                writer.Byte(Kind.Confirm);
+                writer.Slots(s.Slots);
+                writer.Varint(s.Above.Value);
+                break;
+            case ShardLogEntry.ForgetMoves s:
+                writer.Byte(Kind.ForgetMoves);
+                writer.Varint(s.Source.Value);
+                break;
+            case ShardLogEntry.EndRecovery:
+                writer.Byte(Kind.EndRecovery);
+                break;
             default:
                 throw new InvalidOperationException($"{step.GetType().Name} is not encoded.");
         }
@@ -315,6 +336,16 @@ public static class ShardLogCodec
                 return ReadEvict(ref reader);
             case Kind.SetOffset:
                 return new ShardLogEntry.SetOffset(Encoded.UnZigZag(reader.Varint(long.MaxValue)));
+            case Kind.BeginRecovery:
+                return new ShardLogEntry.BeginRecovery();
+            case Kind.Claim:
+                return new ShardLogEntry.Claim(reader.Slots());
+            case Kind.Confirm:
+                return new ShardLogEntry.Confirm(reader.Slots(), new SlotEpoch((uint)reader.Varint(int.MaxValue)));
+            case Kind.ForgetMoves:
+                return new ShardLogEntry.ForgetMoves(new GroupId(reader.Varint(ulong.MaxValue)));
+            case Kind.EndRecovery:
+                return new ShardLogEntry.EndRecovery();
             default:
                 throw new MalformedPayloadException($"there is no step of kind {kind}", reader.At - 1);
         }
@@ -394,5 +425,10 @@ public static class ShardLogCodec
         public const byte SetOffset = 27;
         public const byte AcceptWithWallTime = 28;
         public const byte AcceptWithBoth = 29;
+        public const byte BeginRecovery = 30;
+        public const byte Claim = 31;
+        public const byte Confirm = 32;
+        public const byte ForgetMoves = 33;
+        public const byte EndRecovery = 34;
     }
 }

@@ -15,7 +15,7 @@ namespace Flotilla.Shards.State;
 /// repeated, late or from a replaced leader has none. So any step may be proposed at any time; docs/internals/sharding.md lists the usual
 /// order for a move.
 /// <para>In a move, the <em>source</em> shard gives slots to the <em>target</em> shard. The target <em>stages</em> the data, which means
-/// that it stores the data without serving it yet. A slot's <em>epoch</em> rises by one with each new owner.</para>
+/// that it stores the data without serving it yet. A slot's <em>epoch</em> rises with each new owner.</para>
 /// </summary>
 public abstract record ShardLogEntry
 {
@@ -141,7 +141,8 @@ public abstract record ShardLogEntry
 
     /// <summary>
     /// Begins new versions and watch positions (<see cref="Renewal"/>), unless the last renewal has the same id. Only at format level
-    /// <see cref="FormatLevel.Renewal"/> and above.
+    /// <see cref="FormatLevel.Renewal"/> and above. From <see cref="FormatLevel.RenewedSlots"/> on, the step cancels the moves from here,
+    /// and has no effect while slots are frozen or a transaction is prepared.
     /// </summary>
     /// <param name="Above">A mode epoch of the lost data that new versions must exceed, or 0.</param>
     /// <param name="Id">A random number that identifies the renewal, never 0.</param>
@@ -180,6 +181,30 @@ public abstract record ShardLogEntry
     /// <param name="OwnerShard">The shard that owns the slots.</param>
     /// <param name="Owner">The owner's group.</param>
     /// <param name="Slots">The slots with their epochs at the owner. Only slots that this shard has under a lower epoch are given
-    /// up.</param>
+    /// up, or from <see cref="FormatLevel.SlotRepair"/> on also under the same epoch.</param>
     public sealed record Yield(ShardId OwnerShard, GroupId Owner, SlotEpochs Slots) : ShardLogEntry;
+
+    /// <summary>
+    /// A step of the repair of slots after a recovery (<see cref="RecoveryRules"/>). Only at format level
+    /// <see cref="FormatLevel.SlotRepair"/> and above.
+    /// </summary>
+    public abstract record RecoveryStep : ShardLogEntry;
+
+    /// <summary>Begins a repair of the slots, as the entry of a forced recovery does.</summary>
+    public sealed record BeginRecovery : RecoveryStep;
+
+    /// <summary>Makes slots unconfirmed slots of this shard, with the records that the shard has of them, and ends their moves.</summary>
+    /// <param name="Slots">The slots, with the epochs of this shard's copies. A slot that the shard owns keeps its epoch.</param>
+    public sealed record Claim(SlotEpochs Slots) : RecoveryStep;
+
+    /// <summary>Serves unconfirmed slots, under new epochs and with new versions (<see cref="Renewal"/>).</summary>
+    /// <param name="Slots">The slots with their present epochs. With other epochs the step has no effect.</param>
+    /// <param name="Above">The highest epoch that any shard knows for any slot.</param>
+    public sealed record Confirm(SlotEpochs Slots, SlotEpoch Above) : RecoveryStep;
+
+    /// <summary>Target: drops all moves from a source that no longer knows them, and the floor of that source.</summary>
+    public sealed record ForgetMoves(GroupId Source) : RecoveryStep;
+
+    /// <summary>Drops the moves to this shard from before its recovery, and lets the shard take part in moves again.</summary>
+    public sealed record EndRecovery : RecoveryStep;
 }

@@ -3,7 +3,9 @@ using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
 using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.State.Watching;
+using Flotilla.Topology;
 
 namespace Flotilla.Shards.State;
 
@@ -38,51 +40,18 @@ public sealed partial class StateMachine
             var renewal = Renewal.Next(Epochs.State.ModeEpoch, above: 0, id: entry.Term.Value, wallMs);
             if (configuration.Confirmed is { } confirmed)
             {
-                foreach (var pause in Rename(confirmed, renewal))
+                foreach (var pause in DoubtfulEntries.Rename(this, confirmed, renewal))
                 {
                     yield return pause;
                 }
             }
 
             Begin(renewal, entry.Index);
-        }
-    }
-
-    // Gives new versions to the records written after the last entry known to be committed (item 7 in the remarks of Renewal).
-    private IEnumerable<Pause> Rename(LogIndex confirmed, Renewal renewal)
-    {
-        // Scans all records in passes, unless all entries are confirmed. `from` is the first key of the next pass; null ends the scan.
-        byte[]? from = confirmed < LastApplied ? [] : null;
-        while (from is not null)
-        {
-            var doubtful = new DoubtfulRecords(confirmed, LastApplied, Ownership.Slots);
-            var firstOnDisk = _store.VisitKnown([], from, ref doubtful);
-            foreach (var key in doubtful.Keys)
+            if (configuration.Level >= FormatLevel.SlotRepair)
             {
-                _ = _store.TryGet(key, out var record);
-                _store.Put(record with { Key = key, Version = renewal.Renamed(record.Version) });
-            }
-
-            from = doubtful.Next ?? firstOnDisk;
-            if (doubtful.Next is not null)
-            {
-                yield return Pause.ForOthers;
-            }
-            else if (firstOnDisk is not null)
-            {
-                yield return Pause.ForRecords;
+                new RecoveryRules(this).Begin();
             }
         }
-
-        // The prepared writes of transactions have versions too.
-        foreach (var part in Transactions.Parts.Where(part => part.Index > confirmed).ToArray())
-        {
-            Transactions.Remove(part);
-            Transactions.Add(part with { Version = renewal.Renamed(part.Version) });
-        }
-
-        Sessions.EndOwnAfter(confirmed);
-        MoveRules.ForgetAfter(confirmed);
     }
 
     /// <summary>The stored result of a write, with the version that its record has now.</summary>
@@ -102,17 +71,37 @@ public sealed partial class StateMachine
         return Renewal.IsRenamed(record.Version, stored.Version) ? stored with { Version = record.Version } : stored;
     }
 
-    /// <summary>Renews the versions. False if this request, which may be in the log several times, has already been applied.</summary>
+    /// <summary>
+    /// Renews the versions. False if this request, which may be in the log several times, has already been applied or must be repeated.
+    /// </summary>
     internal bool Renew(uint above, ulong id, LogIndex index)
     {
-        if (id == Renewal.Id)
+        // The next epoch of a frozen slot is fixed, and a prepared transaction has already reported its versions.
+        var raisesSlots = Level >= FormatLevel.RenewedSlots;
+        var mustWait = raisesSlots && (!Ownership.Frozen.IsEmpty || Transactions.HasParts);
+        if (id == Renewal.Id || mustWait)
         {
             return false;
         }
 
-        Begin(Renewal.Next(Epochs.State.ModeEpoch, above, id, Ownership.Time.ToWall(LogTimeMs)), index);
+        BeginRenewal(above, id, index);
+        if (raisesSlots)
+        {
+            foreach (var move in Ownership.Outgoing.Where(static move => move.Phase == OutgoingPhase.Copying))
+            {
+                move.End(OutgoingPhase.Cancelled); // The move names the old epochs.
+            }
+
+            Ownership.RaiseEpochs(Ownership.Slots.Slots, Renewal.SlotEpoch);
+            MoveRules.Refresh();
+        }
+
         return true;
     }
+
+    /// <summary>Begins the next renewal at the shard's present time. The caller raises the epochs of the slots.</summary>
+    internal void BeginRenewal(uint above, ulong id, LogIndex index) =>
+        Begin(Renewal.Next(Epochs.State.ModeEpoch, above, id, Ownership.Time.ToWall(LogTimeMs)), index);
 
     private void Begin(Renewal renewal, LogIndex index)
     {
@@ -122,13 +111,20 @@ public sealed partial class StateMachine
     }
 
     /// <summary>Adopts the renewal of a shard whose slots have moved here, if it is newer than this shard's own.</summary>
-    internal void AdoptRenewal(Renewal source)
+    /// <param name="source">The renewal of the source.</param>
+    /// <param name="arrived">The slots that have moved here.</param>
+    internal void AdoptRenewal(Renewal source, SlotSet arrived)
     {
         if (source.ModeEpoch > Renewal.ModeEpoch)
         {
             var modeEpoch = Math.Max(source.ModeEpoch, Epochs.State.ModeEpoch + 1);
             Renewal = new Renewal(modeEpoch, source.Id, Renewal.EventsFrom);
             RaiseModeEpoch();
+        }
+
+        if (Level >= FormatLevel.RenewedSlots)
+        {
+            Ownership.RaiseEpochs(arrived, Renewal.SlotEpoch);
         }
     }
 

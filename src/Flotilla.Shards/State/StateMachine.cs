@@ -320,6 +320,11 @@ public sealed partial class StateMachine
             return null;
         }
 
+        if (Ownership.Unconfirmed.Contains(slot))
+        {
+            return CommandResult.Of(ResultCode.SlotMoving);
+        }
+
         var move = Ownership.FrozenBy(slot);
         return CommandResult.Of(new Reason.Moving(move.Slots[slot].Next, move.TargetShard, move.Target));
     }

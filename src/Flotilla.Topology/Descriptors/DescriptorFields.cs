@@ -23,6 +23,8 @@ namespace Flotilla.Topology.Descriptors;
 ///    9 count × version                    from then on the versions of their pages, which are items of their own (AccessPage)
 ///   10 transfers                          count × (node:text  shard  bytes  bytesTotal  bytesPerSecond)
 ///   11 moving, 12 drained members         count × node:text
+///   13 is recovering                      no content; absent unless so
+///   14 revivals:u8                        absent for 0
 /// </code>
 /// </remarks>
 internal static class DescriptorFields
@@ -39,6 +41,8 @@ internal static class DescriptorFields
     private const int TransfersTag = 10;
     private const int MovingTag = 11;
     private const int DrainedTag = 12;
+    private const int RecoveringTag = 13;
+    private const int RevivalsTag = 14;
 
     /// <summary>Writes the optional fields of a descriptor, in the order of their tags.</summary>
     public static void Write(EncodedWriter to, ShardDescriptor descriptor)
@@ -66,6 +70,15 @@ internal static class DescriptorFields
 
         WriteNodes(to, MovingTag, descriptor.Moving);
         WriteNodes(to, DrainedTag, descriptor.Drained);
+        if (descriptor.IsRecovering)
+        {
+            WriteField(to, RecoveringTag, []);
+        }
+
+        if (descriptor.Revivals > 0)
+        {
+            WriteField(to, RevivalsTag, [byte.CreateSaturating(descriptor.Revivals)]);
+        }
     }
 
     /// <summary>Reads all remaining bytes as optional fields, and returns the descriptor with these fields.</summary>
@@ -99,6 +112,8 @@ internal static class DescriptorFields
             TransfersTag => descriptor with { Transfers = TransferProgress.Decode(ref field) },
             MovingTag => descriptor with { Moving = ReadNodes(ref field) },
             DrainedTag => descriptor with { Drained = ReadNodes(ref field) },
+            RecoveringTag => descriptor with { IsRecovering = true },
+            RevivalsTag => descriptor with { Revivals = field.Byte() },
 
             // A field of a later release. It still reaches the other nodes, because gossip forwards the received bytes unchanged.
             _ => descriptor,

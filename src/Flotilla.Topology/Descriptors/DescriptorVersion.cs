@@ -9,6 +9,9 @@ namespace Flotilla.Topology.Descriptors;
 /// <param name="Index">The applied index.</param>
 public readonly record struct DescriptorVersion(ulong Term, ulong Index) : IComparable<DescriptorVersion>
 {
+    /// <summary>A forced recovery raises the term by more than this, which elections never do (<c>Raft.Recovery.cs</c>).</summary>
+    public const ulong RecoveryTerms = 1 << 20;
+
     /// <inheritdoc/>
     public int CompareTo(DescriptorVersion other)
     {

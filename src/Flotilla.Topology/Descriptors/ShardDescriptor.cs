@@ -171,6 +171,12 @@ public sealed record ShardDescriptor
     /// <summary>The version of the ring in the shard's log, 1 to 255.</summary>
     public int RingVersion { get; init; } = Ring.First;
 
+    /// <summary>The shard waits for the repair of slots after a recovery. All leaders take part in it, and none begins a move.</summary>
+    public bool IsRecovering { get; init; }
+
+    /// <summary>How often a repair of slots has brought the shard back after its retirement.</summary>
+    public int Revivals { get; init; }
+
     /// <summary>An operator has paused moves, so the shard starts none.</summary>
     public bool IsPaused { get; init; }
 

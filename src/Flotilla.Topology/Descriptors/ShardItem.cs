@@ -32,22 +32,20 @@ public sealed class ShardItem : GossipItem
         DescriptorCodec.TryDecode(bytes, out var descriptor, out problem) ? new ShardItem(descriptor!, bytes.ToArray()) : null;
 
     /// <summary>
-    /// Decides which of two descriptors of one shard is kept. A retired one always wins, then the higher version. Equal versions
-    /// occur only by mistake; then the higher bytes win, so that all nodes agree. This is a total order. So the result of merging
-    /// tables does not depend on their order, repetition or grouping.
+    /// Decides which of two descriptors of one shard is kept. A retired one wins, so that no old disk brings the shard back. Only a later
+    /// recovery or revival outranks it. Otherwise the higher version wins. Equal versions occur only by mistake; then the higher bytes win,
+    /// so that all nodes agree. This is a total order. So the result of merging tables does not depend on their order, repetition or
+    /// grouping.
     /// </summary>
     public static int Compare(ShardItem one, ShardItem other)
     {
         ArgumentNullException.ThrowIfNull(one);
         ArgumentNullException.ThrowIfNull(other);
-        var byRetirement = (one.Descriptor.State == ShardState.Retired).CompareTo(other.Descriptor.State == ShardState.Retired);
-        if (byRetirement != 0)
-        {
-            return byRetirement;
-        }
+        var byRank = RankOf(one.Descriptor).CompareTo(RankOf(other.Descriptor));
+        return byRank != 0 ? byRank : one.Bytes.Span.SequenceCompareTo(other.Bytes.Span);
 
-        var byVersion = one.Descriptor.Version.CompareTo(other.Descriptor.Version);
-        return byVersion != 0 ? byVersion : one.Bytes.Span.SequenceCompareTo(other.Bytes.Span);
+        static (ulong Recovery, int Revivals, bool IsRetired, DescriptorVersion Version) RankOf(ShardDescriptor shard) =>
+            (shard.Version.Term / DescriptorVersion.RecoveryTerms, shard.Revivals, shard.State == ShardState.Retired, shard.Version);
     }
 
     internal override bool IsOfSame(GossipItem other) => other is ShardItem shard && shard.Key == Key;

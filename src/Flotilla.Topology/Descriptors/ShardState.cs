@@ -14,7 +14,7 @@ public enum ShardState : byte
     /// <summary>The shard is off the ring, and gives its slots away.</summary>
     Leaving = 3,
 
-    /// <summary>The shard owns nothing, and never will again. This state wins over all others, whatever their version.</summary>
+    /// <summary>The shard owns nothing. That is final, unless a recovery needs the records that the shard still has.</summary>
     Retired = 4,
 }
 

@@ -64,6 +64,10 @@ public sealed class Gossiper
     /// <summary>Drops the pages of users and permissions. The next exchange brings those that the peer has.</summary>
     public void ForgetUsers() => Table = GossipTable.Empty.Merge([.. Table.Shards, .. Table.Nodes], out _);
 
+    /// <summary>Drops the descriptors of some shards. The next exchange brings those that the peer has.</summary>
+    public void ForgetShards(Func<ShardDescriptor, bool> isDropped) => Table = GossipTable.Empty.Merge(
+        [.. Table.Items().Where(item => item is not ShardItem shard || !isDropped(shard.Descriptor))], out _);
+
     /// <summary>The other known nodes, in order. This process connects to them.</summary>
     public IEnumerable<NodeRecord> Others() => Table.Nodes.Select(n => n.Record).Where(n => n.Node != _options.Self);
 

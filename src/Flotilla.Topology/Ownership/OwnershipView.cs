@@ -29,6 +29,7 @@ public sealed class OwnershipView
         Table = table;
         Shards = [.. table.Shards.Select(s => s.Descriptor)];
         _byKey = Shards.ToDictionary(d => d.Key);
+        IsRecovering = Shards.Any(static d => d.IsRecovering);
 
         // If two active Raft groups have the same shard number by mistake, the one with the lower group id is on the ring. Neither takes
         // part in moves, but all nodes must still calculate the same ring.
@@ -67,6 +68,9 @@ public sealed class OwnershipView
 
     /// <summary>Slots without a known owner: their shard is not known yet, or they are being moved.</summary>
     public SlotSet Unowned => _claims.Unowned;
+
+    /// <summary>Whether any shard waits for the repair of slots after a recovery.</summary>
+    public bool IsRecovering { get; }
 
     /// <summary>Creates the view of a table.</summary>
     /// <param name="table">The table.</param>

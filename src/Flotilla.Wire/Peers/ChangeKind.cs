@@ -93,4 +93,13 @@ public enum ChangeKind : byte
 
     /// <summary>Report the reads of cached records at a follower.</summary>
     NoteReads = 28,
+
+    /// <summary>Ask a node what its replicas have of each slot.</summary>
+    SurveySlots = 29,
+
+    /// <summary>Begin the repair of the slots without a forced recovery.</summary>
+    BeginRepair = 30,
+
+    /// <summary>Publish that a shard without any replica is retired.</summary>
+    DiscardShard = 31,
 }

@@ -108,6 +108,16 @@ public sealed class Holding_versions
         Assert.Equal("1", server.Get("a"));
     }
 
+    [Fact]
+    public async Task A_restore_writes_nothing_until_all_shards_have_new_versions()
+    {
+        await using var server = await ScriptedServer.StartAsync();
+        server.Changes.Enqueue(new(Node: null, Done: false, [new(2, Done: false, "a transaction holds its slots")]));
+        var restore = await Terminal.RunAsync(["restore", Samples.Write(1000, [Samples.Put("a", "1")]), "--timeout", "300ms"], server.Env);
+        Assert.Equal((5, null), (restore.Exit, server.Get("a")));
+        Assert.Contains("shard 2 has no new record versions yet: a transaction holds its slots", restore.Err, StringComparison.Ordinal);
+    }
+
     private static async Task<string> SucceedAsync(RealCluster cluster, params string[] words)
     {
         var result = await Terminal.RunAsync(words, cluster.Env);

@@ -9,6 +9,9 @@ namespace Flotilla.Cli.Tests.Backups;
 /// <summary>Records at the limits of a real node come back whole, or are named before anything is written.</summary>
 public sealed class Restoring_extremes : IAsyncDisposable
 {
+    /// <summary>A format level at which nodes do not compress, so that values need exactly their own size.</summary>
+    private const int Uncompressed = Primitives.FormatLevel.CompressedRecords - 1;
+
     private const long Highest = long.MaxValue;
 
     private readonly string _file = Path.Combine(Terminal.TempDir(), "b");
@@ -117,7 +120,7 @@ public sealed class Restoring_extremes : IAsyncDisposable
 
         await using var server = await ScriptedServer.StartAsync();
         server.Raft = status with { Memory = new(0, 0) { Storage = new(onDisk, space, 0, 0, 0, 0) } };
-        var shard = config.Shards[0] with { Voters = voters.Split(' ') };
+        var shard = config.Shards[0] with { Voters = voters.Split(' '), FormatLevel = Uncompressed };
         server.Config = new([new("n1", server.Address.ToString(), null, null, true)], [shard])
         {
             WritablePrefixes = ["mine/"],
@@ -147,10 +150,33 @@ public sealed class Restoring_extremes : IAsyncDisposable
             MaxValueBytes = maxValueBytes,
             Memory = new(0, 0) { Storage = new(0, space, 0, 0, 0, 0) },
         };
-        server.Config = new([new("n1", server.Address.ToString(), null, null, true)], [config.Shards[0] with { Voters = ["n1"] }]);
+        var shard = config.Shards[0] with { Voters = ["n1"], FormatLevel = Uncompressed };
+        server.Config = new([new("n1", server.Address.ToString(), null, null, true)], [shard]);
         var refused = await Terminal.RunAsync(["restore", _file], server.Env);
         Assert.Matches($"(?s){said}.*Nothing was written", refused.Err);
         Assert.All(server.Requests, static request => Assert.Equal("GET", request.Method));
+    }
+
+    [Theory, Slow]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task A_backup_fits_by_its_compressed_size(bool compresses)
+    {
+        var random = new byte[75_000];
+        new Random(1).NextBytes(random);
+        await StartAsync();
+        await DoAsync($"SET a {(compresses ? Text(100_000) : Convert.ToBase64String(random))}");
+        await RunAsync(0, "backup", _file);
+        using var client = new FlotillaClient(_cluster!.Options);
+        var config = (await client.ConfigAsync(TestContext.Current.CancellationToken)).Document!;
+        var status = (await client.RaftStatusOfAsync("n1", TestContext.Current.CancellationToken)).Document!;
+
+        await using var server = await ScriptedServer.StartAsync();
+        server.Raft = status with { Memory = new(0, 0) { Storage = new(0, 50_000, 0, 0, 0, 0) } };
+        server.Config = new([new("n1", server.Address.ToString(), null, null, true)], [config.Shards[0] with { Voters = ["n1"] }]);
+        var restore = await Terminal.RunAsync(["restore", _file], server.Env);
+        Assert.Equal(!compresses, restore.Err.Contains("n1 needs at least", StringComparison.Ordinal));
+        Assert.Equal(compresses ? 0 : 1, restore.Exit);
     }
 
     [Fact]

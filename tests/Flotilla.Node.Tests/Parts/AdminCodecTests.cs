@@ -44,6 +44,9 @@ public sealed class AdminCodecTests
         (new ConfirmRemoval(N4, Directory), new() { Kind = 26, NodeId = "n4", Incarnation = 77 }),
         (new FollowQuotas(9), new() { Kind = 27, Index = 9 }),
         (new NoteReads(Bytes), new() { Kind = 28, Reads = ByteString.CopyFrom(Bytes) }),
+        (new SurveySlots(), new() { Kind = 29 }),
+        (new BeginRepair(), new() { Kind = 30 }),
+        (new DiscardShard(), new() { Kind = 31 }),
     ];
 
     private static readonly (AdminRequest Request, AdminReply Reply, ChangeResult Wire)[] Replies =

@@ -38,8 +38,9 @@ internal sealed class FakeChanges : IClusterChanges
     public Task<ChangeAnswer> RenewVersionsAsync(uint above, TimeSpan timeout) =>
         Note($"renew versions above {above} {timeout.TotalSeconds:0.#}");
 
-    public Task<ChangeAnswer> RecoverAsync(ShardId shard, bool confirmed, TimeSpan timeout, string? plan = null) =>
-        Note($"recover {shard}{(confirmed ? " confirmed" : "")}{(plan is null ? "" : $" as {plan}")} {timeout.TotalSeconds:0.#}");
+    public Task<ChangeAnswer> RecoverAsync(ShardId shard, bool confirmed, TimeSpan timeout, string? plan = null, bool discards = false) =>
+        Note($"{(discards ? "discard" : "recover")} {shard}{(confirmed ? " confirmed" : "")}{(plan is null ? "" : $" as {plan}")} "
+            + $"{timeout.TotalSeconds:0.#}");
 
     public Task<ChangeAnswer> SnapshotAsync(ShardChoice shards, TimeSpan timeout) =>
         Note($"snapshot {Show(shards)} {timeout.TotalSeconds:0.#}");

@@ -40,7 +40,7 @@ public sealed class MissedMovesTests
         MoveAway(isFrozen);
         Recover();
         Assert.Equal(ResultCode.Ok, Do(_target, Command.Put(B("{a}x"), B("new"))));
-        foreach (var step in MissedMoves.Yield(_survivor.Ownership, View()))
+        foreach (var step in MissedMoves.Yield(_survivor.Ownership, View(), SlotSet.Empty))
         {
             Apply(step);
         }
@@ -51,7 +51,7 @@ public sealed class MissedMovesTests
         Assert.Equal(ResultCode.NotOwner, _survivor.Get(B("{a}x")).Code);
         var left = _survivor.Ownership.DepartureOf(A)!;
         Assert.Equal((_target.Id, new SlotEpoch(2)), (left.Shard, left.Epoch));
-        Assert.Empty(MissedMoves.Yield(_survivor.Ownership, View()));
+        Assert.Empty(MissedMoves.Yield(_survivor.Ownership, View(), SlotSet.Empty));
     }
 
     [Fact]
@@ -80,7 +80,7 @@ public sealed class MissedMovesTests
         var session = new SessionId(new LogIndex(1), 0);
         MoveAway(isFrozen: false);
         Recover();
-        Apply(Assert.Single(MissedMoves.Yield(_survivor.Ownership, View())));
+        Apply(Assert.Single(MissedMoves.Yield(_survivor.Ownership, View(), SlotSet.Empty)));
         Assert.True(session.Index <= _survivor.Ownership.DepartureOf(A)!.FrozenAt);
     }
 

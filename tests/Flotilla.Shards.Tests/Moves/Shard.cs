@@ -1,4 +1,5 @@
 using Flotilla.Data;
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Apply;
 using Flotilla.Shards.Drivers.Moves;
@@ -21,13 +22,13 @@ internal sealed class Shard
     private readonly List<Entry> _log = [];
     private StateMachine _follower;
 
-    public Shard(int number, MoveOptions options, IReadOnlyList<Slot> slots)
+    public Shard(int number, MoveOptions options, IReadOnlyList<Slot> slots, int level = FormatLevel.First)
     {
         _options = options;
         Id = new ShardId(number);
         Group = new GroupId(100 + (ulong)number);
-        Machine = new StateMachine(new BTree(), slots);
-        _follower = new StateMachine(new BTree(), slots);
+        Machine = new StateMachine(new BTree(), slots, level: level);
+        _follower = new StateMachine(new BTree(), slots, level: level);
         Elect();
     }
 

@@ -56,6 +56,11 @@ public sealed class ShardLogCodecTests
         new ShardLogEntry.SetOffset(-300),
         new ShardLogEntry.Accept(Id, Attempt, 3, 2, 1000) { ReachedWallMs = 300 },
         new ShardLogEntry.Accept(Id, Attempt, 3, 2, 1000) { Renewal = new Renewal(300, 5, 0), ReachedWallMs = 300 },
+        new ShardLogEntry.BeginRecovery(),
+        new ShardLogEntry.Claim(Slots),
+        new ShardLogEntry.Confirm(Slots, new SlotEpoch(300)),
+        new ShardLogEntry.ForgetMoves(new GroupId(300)),
+        new ShardLogEntry.EndRecovery(),
     ];
 
     [Fact]
@@ -86,6 +91,11 @@ public sealed class ShardLogCodecTests
                 "1B" + "D704",
                 "1C" + "AC0209" + "0402" + "03" + "02000000000000000000000000000000" + "E807" + "AC02",
                 "1D" + "AC0209" + "0402" + "03" + "02000000000000000000000000000000" + "E807" + "AC02" + "05" + "AC02",
+                "1E",
+                "1F" + slots,
+                "20" + slots + "AC02",
+                "21" + "AC02",
+                "22",
             ];
         Assert.Equal(
             string.Join('\n', expected),

@@ -1,8 +1,11 @@
 using Flotilla.Linearizability;
 using Flotilla.Raft;
+using Flotilla.Shards.Drivers.Recovery;
 using Flotilla.Simulation.Nodes;
 using Flotilla.Simulation.Workload;
 using Flotilla.Topology;
+using Flotilla.Topology.Gossip;
+using Flotilla.Topology.Ownership;
 
 namespace Flotilla.Simulation.Faults;
 
@@ -98,7 +101,31 @@ internal sealed class LostMajority
         Await(
             () => _world.Shards.All(shard => _world.LeaderOf(shard.Shard) is { } leader && leader.Replica.Raft.AcceptsProposals),
             "a recovered shard has a leader",
-            Return);
+            () => Await(RepairSlots, "the recovered shards have confirmed their slots", Return));
+    }
+
+    // Proposes the next steps of the repair, as the nodes do after a census. Returns true once no shard is recovering.
+    private bool RepairSlots()
+    {
+        var leaders = _world.Shards.Select(shard => _world.LeaderOf(shard.Shard)).OfType<HostedReplica>()
+            .Where(static leader => leader.Replica.LastTerm == leader.Replica.Raft.Term)
+            .ToList();
+        if (leaders.Count < _world.Shards.Count)
+        {
+            return false;
+        }
+
+        var census = leaders.ConvertAll(static leader => leader.Replica.Moves.Holdings(HoldingsSource.Leader));
+        var repair = new SlotRepair(census, OwnershipView.Of(GossipTable.Empty));
+        foreach (var (leader, holdings) in leaders.Zip(census))
+        {
+            foreach (var step in repair.StepsOf(holdings.Key))
+            {
+                leader.Node.Post(leader, (replica, _) => replica.Moves.Propose(step));
+            }
+        }
+
+        return !leaders.Exists(static leader => leader.Replica.Ownership.IsRecovering);
     }
 
     // If the lost nodes reach none of the others, they still believe that they are a majority. No client asks them then.

@@ -16,12 +16,27 @@ public sealed class MergeTests
     }
 
     [Fact]
-    public void Retired_stands_for_ever_whatever_the_version()
+    public void Retired_stands_whatever_the_elections_since()
     {
         var retired = Shard(1, 1, ShardState.Retired);
         Assert.True(ShardItem.Compare(retired, Shard(9, 9, ShardState.Active)) > 0);
         Assert.True(ShardItem.Compare(Shard(9, 9, ShardState.Joining), retired) < 0);
         Assert.True(ShardItem.Compare(Shard(1, 2, ShardState.Retired), retired) > 0);
+    }
+
+    [Fact]
+    public void A_recovery_or_a_revival_outranks_a_retirement_until_the_shard_retires_again()
+    {
+        const ulong RecoveryTerm = 1_800_000_000_000UL << 10;
+        var retired = Shard(3, 50, ShardState.Retired);
+        var recovered = Shard(RecoveryTerm, 20, ShardState.Active);
+        Assert.True(ShardItem.Compare(recovered, retired) > 0);
+        Assert.True(ShardItem.Compare(Shard(RecoveryTerm, 30, ShardState.Retired), recovered) > 0);
+
+        var revived = ShardItem.Of(Shard(3, 51, ShardState.Leaving).Descriptor with { Revivals = 1, IsRecovering = true });
+        Assert.True(ShardItem.Compare(revived, retired) > 0);
+        Assert.True(ShardItem.Compare(ShardItem.Of(retired.Descriptor with { Revivals = 1 }), revived) > 0);
+        Assert.True(ShardItem.TryOpen(revived.Bytes, out _)!.Descriptor is { Revivals: 1, IsRecovering: true });
     }
 
     [Fact]

@@ -1,6 +1,7 @@
 using System.Collections.Frozen;
 using Flotilla.Raft;
 using Flotilla.Registers;
+using Flotilla.Shards.Drivers.Recovery;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
 using Flotilla.Wire.Protos;
@@ -106,6 +107,13 @@ internal static class AdminCodec
             ChangeKind.NoteReads,
             static request => new() { Reads = UnsafeByteOperations.UnsafeWrap(request.KeyHashes) },
             static wire => new(wire.Reads.Memory)),
+        Row.Of<SurveySlots>(
+            ChangeKind.SurveySlots,
+            static _ => new(),
+            static _ => new(),
+            static (_, _, wire) => new HoldingsReply([.. wire.Holdings.Select(static bytes => SlotHoldingsCodec.Decode(bytes.Memory))])),
+        Row.Of<BeginRepair>(ChangeKind.BeginRepair, static _ => new(), static _ => new()),
+        Row.Of<DiscardShard>(ChangeKind.DiscardShard, static _ => new(), static _ => new()),
     ];
 
     private static readonly FrozenDictionary<Type, Row> ByType = Rows.ToFrozenDictionary(static row => row.Type);
@@ -137,6 +145,8 @@ internal static class AdminCodec
             AccessReply access => new() { AccessVersion = access.Version },
             SurveyReply survey => new() { Index = survey.LastIndex.Value, Term = survey.LastTerm.Value },
             RemovalVerdictReply removal => new() { Index = removal.CommitIndex.Value, Term = removal.Term.Value },
+            HoldingsReply node =>
+                new() { Holdings = { node.Replicas.Select(static replica => ByteString.CopyFrom(SlotHoldingsCodec.Encode(replica))) } },
             _ when reply.GetType() == typeof(AdminReply) => new(),
             _ => throw new ArgumentException($"The codec can't write the fields of {reply.GetType().Name}.", nameof(reply)),
         };

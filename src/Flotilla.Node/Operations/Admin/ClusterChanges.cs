@@ -30,24 +30,24 @@ internal sealed class ClusterChanges : IClusterChanges
     /// <param name="cluster">The cluster as this process knows it.</param>
     /// <param name="transport">The streams to the nodes.</param>
     /// <param name="calls">Calls the nodes.</param>
-    /// <param name="comparisons">Brings the routing table up to date.</param>
+    /// <param name="gossip">Knows the owners of slots, and brings the routing table up to date.</param>
     /// <param name="status">What users see of the cluster.</param>
     /// <param name="access">The document of users, which also has the quotas and the settings of placement.</param>
     /// <param name="adoption">Invites nodes that belong to no cluster; null for a router, which can't.</param>
     public ClusterChanges(
-        ClusterState cluster, PeerTransport transport, PeerCalls calls, Comparisons comparisons, ClusterStatusSource status, IAccess access,
+        ClusterState cluster, PeerTransport transport, PeerCalls calls, Gossip gossip, ClusterStatusSource status, IAccess access,
         NodeAdoption? adoption)
     {
         _cluster = cluster;
         _status = status;
         _client = new AdminClient(cluster, calls);
-        _shards = new ShardFanOut(cluster, _client, comparisons);
+        _shards = new ShardFanOut(cluster, _client, gossip.Comparisons);
         _document = new UserChanges(access);
         _preview = new RemovalPreview(cluster, status.Survey, status.IsRouter);
         _addNode = new AddNode(cluster, _shards, status.Survey, _document);
         _removeNode = new RemoveNode(cluster, _client, _shards, _preview, _document);
-        _addShard = new AddShard(cluster, transport, calls, comparisons, status.Survey, adoption);
-        _recoverShard = new RecoverShard(cluster, transport, calls);
+        _addShard = new AddShard(cluster, transport, calls, gossip.Comparisons, status.Survey, adoption);
+        _recoverShard = new RecoverShard(cluster, transport, calls, new RepairSlots(cluster, calls, gossip));
     }
 
     /// <inheritdoc/>
@@ -74,8 +74,8 @@ internal sealed class ClusterChanges : IClusterChanges
         _shards.RunAsync(shards with { HostedOnly = false }, timeout, (route, end) => TakeSnapshot.RunAsync(_client, route, end));
 
     /// <inheritdoc/>
-    public Task<ChangeAnswer> RecoverAsync(ShardId shard, bool confirmed, TimeSpan timeout, string? plan = null) =>
-        _recoverShard.RunAsync(shard, confirmed, plan, timeout);
+    public Task<ChangeAnswer> RecoverAsync(ShardId shard, bool confirmed, TimeSpan timeout, string? plan = null, bool discards = false) =>
+        _recoverShard.RunAsync(shard, confirmed, plan, discards, timeout);
 
     /// <inheritdoc/>
     public Task<ChangeAnswer> SetModeAsync(ShardMode mode, IReadOnlyCollection<ShardId>? shards, bool force, TimeSpan timeout) =>
@@ -106,7 +106,8 @@ internal sealed class ClusterChanges : IClusterChanges
         new SetQuota(_cluster, _client, _shards, _document).RunAsync(prefix, quota, timeout);
 
     /// <inheritdoc/>
-    public Task<ChangeAnswer> RenewVersionsAsync(uint above, TimeSpan timeout) => RenewVersions.RunAsync(_client, _shards, above, timeout);
+    public Task<ChangeAnswer> RenewVersionsAsync(uint above, TimeSpan timeout) =>
+        RenewVersions.RunAsync(_client, _shards, _cluster.Level, above, timeout);
 
     /// <inheritdoc/>
     public Task<ShardAnswer> AddShardAsync(ShardId shard, HostPort? address) => _addShard.RunAsync(shard, address);

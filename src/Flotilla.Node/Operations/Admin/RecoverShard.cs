@@ -3,7 +3,9 @@ using Flotilla.Node.Network;
 using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Raft.Quorum;
+using Flotilla.Shards.Drivers.Recovery;
 using Flotilla.Topology;
+using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Operations.Admin;
@@ -11,54 +13,112 @@ namespace Flotilla.Node.Operations.Admin;
 /// <summary>
 /// The command <c>recover</c>: continues a shard that lost its majority for good. It asks every replica for the end of its log, and makes
 /// the one with the newest log the only voter. It passes over a member only if no process of that member runs that could answer.
-/// <c>Raft.Recovery.cs</c> explains what may be lost, and why nothing else goes wrong.
+/// <c>Raft.Recovery.cs</c> explains what may be lost, and why nothing else goes wrong in the shard. <see cref="RepairSlots"/> then sees to
+/// the slots of all shards.
 /// </summary>
-internal sealed class RecoverShard(ClusterState cluster, PeerTransport transport, PeerCalls calls)
+internal sealed class RecoverShard(ClusterState cluster, PeerTransport transport, PeerCalls calls, RepairSlots slots)
 {
     private static readonly PollInterval Interval = PollInterval.Every(20);
 
     /// <inheritdoc cref="IClusterChanges.RecoverAsync"/>
-    public async Task<ChangeAnswer> RunAsync(ShardId shard, bool confirmed, string? plan, TimeSpan timeout) =>
-        cluster.Table.Of(shard) is { } route
-            ? ShardFanOut.Combine([await RecoverAsync(route, confirmed, plan, NodeClock.After(timeout))])
-            : new ChangeAnswer(ChangeCode.Unknown, [], $"There is no shard {shard}.");
-
-    private async Task<ShardProgress> RecoverAsync(ShardRoute route, bool confirmed, string? shownPlan, Instant deadline)
+    public async Task<ChangeAnswer> RunAsync(ShardId shard, bool confirmed, string? shownPlan, bool discards, TimeSpan timeout)
     {
-        // A node that has just died still looks connected, and its followers still count on it.
-        var survey = await Polling.UntilAsync(() => SurveyAsync(route), static survey => survey.IsSettled, deadline, Interval);
-        if (Refusal(route, survey, confirmed) is { } refusal)
+        if (cluster.Table.Of(shard) is not { } route)
         {
-            return refusal.ToProgress(route.Shard);
+            return new ChangeAnswer(ChangeCode.Unknown, [], $"There is no shard {shard}.");
         }
 
-        var best = survey.Survivors[0];
-        var consequences = Consequences(route, best);
+        // A node that has just died still looks connected, and its followers still count on it.
+        var deadline = NodeClock.After(timeout);
+        var survey = await Polling.UntilAsync(() => SurveyAsync(route), static survey => survey.IsSettled, deadline, Interval);
+        if (survey is { WithLeader: { } witness, MajorityAnswers: true })
+        {
+            return await RepairOnlyAsync(route, witness.Node, confirmed, deadline);
+        }
+
+        // A shard that was still waiting for its replicas has no records, so the operator need not ask to discard it.
+        var mayDiscard = discards || route is { Facts.State: ShardState.Joining, Slots.IsEmpty: true };
+        if (Refusal(route, survey, mayDiscard) is { } refusal)
+        {
+            return AnswerOf(refusal.ToProgress(shard));
+        }
+
+        var best = survey.Survivors.FirstOrDefault();
+        var consequences = best is null ? ConsequencesOfDiscarding(route) : Consequences(route, best);
 
         // The plan is a fingerprint of the survivors' logs. The operator sends it back with the confirmation, so that the recovery runs
         // only if nothing has changed since the dry run.
-        var plan = string.Join(
-            ',', survey.Survivors.Select(static replica => $"{replica.Node}:{replica.Log.LastTerm.Value}:{replica.Log.LastIndex.Value}"));
+        var logs = survey.Survivors.Select(static replica => $"{replica.Node}:{replica.Log.LastTerm.Value}:{replica.Log.LastIndex.Value}");
+        var plan = best is null ? "discard" : string.Join(',', logs);
         if (shownPlan is not null && shownPlan != plan)
         {
-            return new ShardProgress(
-                route.Shard,
+            return AnswerOf(new ShardProgress(
+                shard,
                 ChangeCode.Refused,
-                $"the survivors or their logs are no longer those that were shown, so nothing was changed: ask again. Now {consequences}");
+                $"the survivors or their logs are no longer those that were shown, so nothing was changed: ask again. Now {consequences}"));
         }
 
-        return confirmed
-            ? await MakeOnlyVoterAsync(route, best.Node, consequences, deadline)
-            : new ShardProgress(route.Shard, ChangeCode.UnderWay, consequences) { Plan = plan };
+        if (!confirmed)
+        {
+            var losses = slots.IsPossible ? await slots.LossesAsync(route, isDiscarded: best is null, deadline) : [];
+            return AnswerOf(new ShardProgress(shard, ChangeCode.UnderWay, consequences) { Plan = plan }) with { Warnings = losses };
+        }
+
+        var progress = best is null
+            ? await DiscardAsync(route, consequences, deadline)
+            : await MakeOnlyVoterAsync(route, best.Node, consequences, deadline);
+        return progress.Code == ChangeCode.Done && slots.IsPossible ? await FinishAsync(route, progress, deadline) : AnswerOf(progress);
     }
+
+    private static ChangeAnswer AnswerOf(ShardProgress progress) => ShardFanOut.Combine([progress]);
+
+    /// <summary>The shard has a leader, but an earlier recovery may have left slots without an owner.</summary>
+    private async Task<ChangeAnswer> RepairOnlyAsync(ShardRoute route, NodeId witness, bool confirmed, Instant deadline)
+    {
+        var hasLeader = $"{witness} says that it has a leader";
+        if (!slots.IsPossible && slots.SeesUnownedSlots)
+        {
+            var advice = "To repair the slots without an owner, first run flotilla upgrade finish";
+            return AnswerOf(new ShardProgress(route.Shard, ChangeCode.NeedsUpgrade, $"{hasLeader}. {advice}"));
+        }
+
+        var census = slots.IsPossible ? await slots.CensusAsync(deadline) : null;
+        if (census is not { Repair.HasWork: true })
+        {
+            var code = confirmed ? ChangeCode.Done : ChangeCode.Refused;
+            return AnswerOf(new ShardProgress(route.Shard, code, $"{hasLeader}: there is nothing to recover"));
+        }
+
+        if (confirmed)
+        {
+            return await FinishAsync(route, new ShardProgress(route.Shard, ChangeCode.Done, "recovered the cluster's slots"), deadline);
+        }
+
+        var answer = AnswerOf(new ShardProgress(route.Shard, ChangeCode.UnderWay, $"{hasLeader}, but some slots need a repair"));
+        return answer with { Warnings = SlotLosses.Of(census.Repair, census.View, discarded: null) };
+    }
+
+    private async Task<ChangeAnswer> FinishAsync(ShardRoute route, ShardProgress done, Instant deadline)
+    {
+        if (await slots.FinishAsync(route, deadline) is not { } census)
+        {
+            return AnswerOf(done with { Code = ChangeCode.UnderWay, Detail = $"{done.Detail}. The slots are still being repaired" });
+        }
+
+        return AnswerOf(done) with { Warnings = census.Repair.Obstacle is { } obstacle ? [obstacle] : [] };
+    }
+
+    private async Task<ShardProgress> DiscardAsync(ShardRoute route, string consequences, Instant deadline) =>
+        await slots.DiscardAsync(route, deadline)
+            ? new ShardProgress(route.Shard, ChangeCode.Done, $"discarded: {consequences}")
+            : new ShardProgress(route.Shard, ChangeCode.Unreachable, "no node has confirmed that it is discarded") { IsInDoubt = true };
 
     private async Task<Survey> SurveyAsync(ShardRoute route)
     {
         NodeId[] nodes = [.. cluster.Nodes.Keys];
         var mayAnswer = await Task.WhenAll(nodes.Select(MayAnswerAsync));
         var running = nodes.Where((_, i) => mayAnswer[i]);
-        return new Survey(
-            route, cluster.Self, await calls.CallAllAsync(running, route.Shard, new SurveyReplica(), AdminClient.CallTimeout));
+        return new Survey(route, await calls.CallAllAsync(running, route.Shard, new SurveyReplica(), AdminClient.CallTimeout));
 
         // A member is asked unless its process is certainly down. Any other node is asked only if it is connected.
         async Task<bool> MayAnswerAsync(NodeId node) =>
@@ -66,17 +126,11 @@ internal sealed class RecoverShard(ClusterState cluster, PeerTransport transport
             || (route.Members.Contains(node) ? await transport.MayRunAsync(node) : transport.LinkOf(node)?.Session is not null);
     }
 
-    /// <summary>Why the shard needs no recovery, or can't be recovered now; null if it can.</summary>
-    private static AdminReply? Refusal(ShardRoute route, Survey survey, bool confirmed)
+    /// <summary>Why a shard that has no majority with a leader can't be recovered now; null if it can.</summary>
+    private AdminReply? Refusal(ShardRoute route, Survey survey, bool mayDiscard)
     {
         if (survey.WithLeader is { } witness)
         {
-            if (survey.MajorityAnswers)
-            {
-                var code = confirmed ? ChangeCode.Done : ChangeCode.Refused;
-                return new(code, $"{witness.Node} says that it has a leader: there is nothing to recover");
-            }
-
             return new(
                 ChangeCode.Refused,
                 $"{witness.Node} says that it has a leader, but no majority answers. It may not have noticed the loss yet: ask again");
@@ -90,17 +144,25 @@ internal sealed class RecoverShard(ClusterState cluster, PeerTransport transport
                     + "If its release is too old to say so, upgrade it; if it is permanently lost, stop it");
         }
 
+        if (survey is { Survivors: [], UnusableVoter: { } unusable })
+        {
+            return new(
+                ChangeCode.Refused,
+                $"{unusable.Node} has a replica that can't be used: flotilla status says why. "
+                    + "If its data directory was put back to an older state, start it with --accept-rollback, and try again");
+        }
+
         if (survey.Survivors is [])
         {
-            return survey.UnusableVoter is { } unusable
-                ? new(
-                    ChangeCode.Refused,
-                    $"{unusable.Node} has a replica that can't be used: flotilla status says why. "
-                    + "If its data directory was put back to an older state, start it with --accept-rollback, and try again")
+            var hasHeir = slots.IsPossible && cluster.Table.Shards.Count > 1;
+            var remedy = hasHeir
+                ? $"give up its records with flotilla recover --shard {route.Shard} --discard"
+                : "restore a backup into a new cluster";
+            return hasHeir && mayDiscard
+                ? null
                 : new(
                     ChangeCode.Unreachable,
-                    $"no replica of it can be reached (its voters are {string.Join(", ", route.Voters)}): start one of them, or "
-                        + "restore a backup");
+                    $"no replica of it can be reached (its voters are {string.Join(", ", route.Voters)}): start one of them, or {remedy}");
         }
 
         NodeId[] voters = [.. survey.Survivors.Select(static replica => replica.Node).Where(route.Voters.Contains).Order()];
@@ -113,6 +175,10 @@ internal sealed class RecoverShard(ClusterState cluster, PeerTransport transport
                     + "Ask again if it has none in a while")
             : null;
     }
+
+    private static string ConsequencesOfDiscarding(ShardRoute route) =>
+        $"no replica of it is left, so it is retired, and other shards take its {route.Slots.Count} slots. "
+        + $"Never start {string.Join(", ", route.Voters)} again with the old data";
 
     private string Consequences(ShardRoute route, Surveyed best)
     {
@@ -149,7 +215,7 @@ internal sealed class RecoverShard(ClusterState cluster, PeerTransport transport
     /// <summary>What the nodes that run have answered to <see cref="SurveyReplica"/>.</summary>
     private sealed class Survey
     {
-        public Survey(ShardRoute route, NodeId self, CallResult<AdminReply>[] results)
+        public Survey(ShardRoute route, CallResult<AdminReply>[] results)
         {
             var replicas = results
                 .Where(static result => result.Reply is SurveyReply)
@@ -160,8 +226,7 @@ internal sealed class RecoverShard(ClusterState cluster, PeerTransport transport
             UnusableVoter = voters.Find(static replica => replica.Log.State == SurveyedState.Unusable);
             MajorityAnswers = voters.Count(static replica => replica.Log.State is not (SurveyedState.Starting or SurveyedState.Unusable))
                 >= Majority.Of(route.Voters.Count);
-            SilentMembers =
-                [.. results.Where(result => IsSilent(result, self)).Select(static result => result.Peer).Where(route.Members.Contains)];
+            SilentMembers = [.. results.Where(IsSilent).Select(static result => result.Peer).Where(route.Members.Contains)];
             Survivors =
             [
                 .. replicas
@@ -190,13 +255,13 @@ internal sealed class RecoverShard(ClusterState cluster, PeerTransport transport
         /// <summary>Whether asking again would not help.</summary>
         public bool IsSettled => WithLeader is null ? SilentMembers is [] : MajorityAnswers;
 
-        private static bool IsSilent(CallResult<AdminReply> result, NodeId self) => result.Reply switch
+        private static bool IsSilent(CallResult<AdminReply> result) => result.Reply switch
         {
             SurveyReply survey => survey.State == SurveyedState.Starting,
             null or { MayHaveRun: true } => true,
 
-            // The node has no replica, so it has no log that could be lost. But a node never excludes itself for that reason.
-            _ => result.Peer == self,
+            // The node has no replica, so it has no log that could be lost.
+            _ => false,
         };
     }
 }

@@ -11,23 +11,27 @@ namespace Flotilla.Node.Operations.Admin;
 /// </summary>
 /// <param name="RenewalId">Lets the leader recognize a repeated request.</param>
 /// <param name="Above">
-/// A record version is a pair of numbers. In all later versions the second number must exceed this value, which is the highest second
-/// number in the backup, or 0.
+/// The second number of all later versions must exceed this value, which comes from the backup (<see cref="Renewal.Above"/>), or is 0.
 /// </param>
 internal sealed record RenewVersions(ulong RenewalId, uint Above) : AdminRequest
 {
+    private const string MayBeLower =
+        "Since the cluster's upgrade is not finished, new versions may be lower than those of a lost cluster that has moved slots. "
+        + "Run flotilla upgrade finish, and then flotilla renew-versions.";
+
     /// <inheritdoc/>
     public override int Level => FormatLevel.Renewal;
 
     /// <summary>Makes the numbering of record versions jump ahead in all shards.</summary>
-    public static Task<ChangeAnswer> RunAsync(AdminClient client, ShardFanOut shards, uint above, TimeSpan timeout)
+    public static async Task<ChangeAnswer> RunAsync(AdminClient client, ShardFanOut shards, int level, uint above, TimeSpan timeout)
     {
         // Each shard gets its own id, since a shard that receives slots from another one adopts that shard's renewal.
         var firstId = (ulong)Machine.Current.Random.NextInt64(1, long.MaxValue);
-        return shards.RunAsync(
+        var answer = await shards.RunAsync(
             ShardChoice.All,
             timeout,
             (route, deadline) => client.FollowAsync(route, new RenewVersions(firstId + (uint)route.Shard.Value, above), deadline));
+        return level < FormatLevel.RenewedSlots ? answer with { Warnings = [MayBeLower] } : answer;
     }
 
     /// <inheritdoc/>
@@ -38,13 +42,19 @@ internal sealed record RenewVersions(ulong RenewalId, uint Above) : AdminRequest
             return new(ChangeCode.NeedsUpgrade, "its log is still in the format of earlier releases, so its versions may repeat");
         }
 
+        // A shard that was added to an upgraded cluster reaches the cluster's level within a second.
+        if (replica.Raft.Level < context.Cluster.Level)
+        {
+            return new(ChangeCode.NotReady, "it has not reached the format level of the other shards yet");
+        }
+
         if (replica.Renewal.Id == RenewalId)
         {
             return new(ChangeCode.Done, "its versions are new");
         }
 
         return replica.Moves.Propose(new ShardLogEntry.Renew(Above, RenewalId))
-            ? new(ChangeCode.UnderWay, "it is about to begin new versions")
+            ? new(ChangeCode.UnderWay, "it begins new versions as soon as no transaction, move or recovery holds its slots")
             : AdminReply.LeaderNotReady;
     });
 }

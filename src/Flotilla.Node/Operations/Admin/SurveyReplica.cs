@@ -14,6 +14,10 @@ internal sealed record SurveyReplica : AdminRequest
         "Record versions may be reused, since the cluster's upgrade is not finished: afterwards restart programs that hold "
         + "versions, ETags or watch cursors";
 
+    private const string SlotsAreNotRepaired =
+        "Since the cluster's upgrade is not finished, slots that have moved lately may lose their owner or get lower versions: "
+        + "afterwards run flotilla upgrade finish, flotilla recover --all-shards and flotilla renew-versions";
+
     /// <inheritdoc/>
     public override Receiver Receiver => Receiver.Replica;
 
@@ -24,7 +28,12 @@ internal sealed record SurveyReplica : AdminRequest
     public override Task<AdminReply> HandleAsync(AdminContext context) => context.ReplyOnLoopAsync((replica, _) =>
     {
         var raft = replica.Raft;
-        var warning = raft.Level < FormatLevel.Recovery ? VersionsMayRepeat : null;
+        var warning = raft.Level switch
+        {
+            < FormatLevel.Recovery => $"{VersionsMayRepeat}. {SlotsAreNotRepaired}",
+            < FormatLevel.SlotRepair => SlotsAreNotRepaired,
+            _ => null,
+        };
         return new SurveyReply(StateOf(raft, context), raft.Log.LastIndex, raft.Log.LastTerm, warning);
     });
 

@@ -14,7 +14,7 @@ namespace Flotilla.Node.Operations.Shards;
 /// Why nothing is lost:
 /// 1. A shard retires by an entry of its own log. The entry has an effect only if the shard owns no slots and owes no other shard
 ///    the outcome of a move. The leader publishes the retirement after applying the entry, so it is committed.
-/// 2. Retirement is final, and a retired shard has no records to serve. So a replica may be deleted even if it has not applied the whole
+/// 2. A retired shard has no records to serve. So a replica may be deleted even if it has not applied the whole
 ///    log, and even if other replicas have not yet learned about the retirement. Those remaining replicas cannot revive the shard. If
 ///    they are fewer than a majority, they cannot elect a leader. If they are a majority, Raft guarantees that the leader that they
 ///    elect has the committed retirement entry. That leader applies the entry, and publishes the retirement again.
@@ -24,11 +24,13 @@ namespace Flotilla.Node.Operations.Shards;
 ///    the retirement entry itself. If the shard has really retired, the leader will send that entry, so the deletion is only delayed.
 ///    If the gossip was wrong, the entry never comes, and the replica of a working shard is saved. Gossip can be wrong in this way only
 ///    if it contains data of another cluster.
+/// 5. Replicas stay while any slot is at risk (<see cref="SlotsAtRisk"/>), because a recovery may need their records.
 /// </remarks>
 /// <param name="cluster">The retired shards.</param>
+/// <param name="gossip">Knows the owners of slots.</param>
 /// <param name="replicas">The replicas.</param>
 /// <param name="timeout">How long the replicas stay.</param>
-internal sealed class RetiredShards(ClusterState cluster, LocalReplicas replicas, TimeSpan timeout)
+internal sealed class RetiredShards(ClusterState cluster, Gossip gossip, LocalReplicas replicas, TimeSpan timeout)
     : PeriodicTask("the removal of retired shards")
 {
     private static readonly TimeSpan Period = TimeSpan.FromSeconds(1);
@@ -55,7 +57,7 @@ internal sealed class RetiredShards(ClusterState cluster, LocalReplicas replicas
             }
 
             var anotherShardHasUsers = cluster.Access.IsKept;
-            if (now.MsSince(since) >= timeout.TotalMilliseconds && anotherShardHasUsers)
+            if (now.MsSince(since) >= timeout.TotalMilliseconds && anotherShardHasUsers && SlotsAtRisk.Of(cluster, gossip.View).IsEmpty)
             {
                 await replicas.Eraser.RetireAsync(hosted, stop);
             }

@@ -46,6 +46,7 @@ internal sealed class ShardController(
     private Ring? _toldRing;
     private IReadOnlyCollection<HostedReplica>? _toldReplicas;
     private IReadOnlyList<ShardId> _toldDoubled = [];
+    private SlotSet _atRisk = SlotSet.Empty;
     private Instant _nextReconcileAt = NodeClock.Now;
     private bool _isIdle;
 
@@ -82,7 +83,7 @@ internal sealed class ShardController(
         var recentlyCompared = gossip.Comparisons.Within(MissedMoves.TimeoutMs);
         var view = gossip.View;
         var hosted = replicas.Host.Replicas;
-        TellRing(view, hosted);
+        TellSlots(view, hosted);
         var isSettled = true;
         foreach (var replica in hosted)
         {
@@ -119,6 +120,7 @@ internal sealed class ShardController(
         }
 
         var gone = ShardLife.Gone(view);
+        var atRisk = _atRisk;
         hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, _) =>
         {
             var steps = isSurplus && replica.Ownership.Slots.Count == 0
@@ -128,7 +130,7 @@ internal sealed class ShardController(
 
             // Repair the effects of missed moves: give up slots that another shard owns, or serve frozen slots whose move is over.
             var corrections = isOverruled
-                ? MissedMoves.Yield(replica.Ownership, view)
+                ? MissedMoves.Yield(replica.Ownership, view, atRisk)
                 : MissedMoves.Unfreeze(replica.Ownership, view, replica.Moves.MoveStatus(), IsInSyncWithLeaderOf);
             ProposeCorrections(replica, key, corrections);
 
@@ -213,11 +215,12 @@ internal sealed class ShardController(
     }
 
     /// <summary>
-    /// The group of a target shard. Null if two groups have its number, if it sees another ring, or if it can't be reached.
+    /// The group of a target shard. Null if two groups have its number, if it sees another ring, or if it can't be reached. Also null
+    /// during a recovery, whose repair needs the slots to stay where they are.
     /// </summary>
     private GroupId? GroupOf(ShardId shard, OwnershipView view)
     {
-        if (view.Doubled.Contains(shard) || cluster.Table.Of(shard) is not { } route || !IsReachable(route))
+        if (view.IsRecovering || view.Doubled.Contains(shard) || cluster.Table.Of(shard) is not { } route || !IsReachable(route))
         {
             return null;
         }
@@ -250,21 +253,28 @@ internal sealed class ShardController(
     private bool HasPeer(ShardId shard) =>
         cluster.Table.Shards.Any(route => route.Shard != shard && !route.Leader.Leader.IsNone && cluster.IsAlive(route.Leader.Leader));
 
-    /// <summary>Tells every replica which slots its shard should own, because any of them may lead next.</summary>
-    private void TellRing(OwnershipView view, IReadOnlyCollection<HostedReplica> all)
+    /// <summary>Tells every replica which slots its shard should own, and which are at risk, because any of them may lead next.</summary>
+    private void TellSlots(OwnershipView view, IReadOnlyCollection<HostedReplica> all)
     {
-        if (ReferenceEquals(_toldRing, view.Ring) && ReferenceEquals(_toldReplicas, all) && _toldDoubled.SequenceEqual(view.Doubled))
+        var atRisk = SlotsAtRisk.Of(cluster, view);
+        var isSameRing = ReferenceEquals(_toldRing, view.Ring) && _toldDoubled.SequenceEqual(view.Doubled);
+        if (isSameRing && ReferenceEquals(_toldReplicas, all) && atRisk.Equals(_atRisk))
         {
             return;
         }
 
+        _atRisk = atRisk;
         _toldRing = view.Ring;
         _toldReplicas = all;
         _toldDoubled = view.Doubled;
         foreach (var hosted in all)
         {
             var desired = ShardLife.DesiredSlotsOf(hosted.Genesis.Shard, view);
-            hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, _) => replica.Moves.DesiredSlots = desired));
+            hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, _) =>
+            {
+                replica.Moves.DesiredSlots = desired;
+                replica.Moves.SlotsAtRisk = atRisk;
+            }));
         }
     }
 }

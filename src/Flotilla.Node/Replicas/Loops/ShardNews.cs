@@ -124,7 +124,8 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
             EpochVoters: replica.Registers.EpochVoters,
             Ring: (ownership.RingVersion, ownership.IsPaused),
             Access: ownership.AccessVersion,
-            Transfers: Meter.Transfers.Length);
+            Transfers: Meter.Transfers.Length,
+            IsRecovering: ownership.IsRecovering);
     }
 
     /// <summary>Records that at this time the shard had a leader in contact with a majority.</summary>
@@ -165,6 +166,8 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
             Transfers = Meter.Transfers,
             RingVersion = ownership.RingVersion,
             IsPaused = ownership.IsPaused,
+            IsRecovering = ownership.IsRecovering,
+            Revivals = ownership.Revivals,
             Access = ownership.Access,
             InSync = ownership.Mode is ShardMode.Sync or ShardMode.Chain ? replica.Modes.InSync : null,
             EpochVoters = [.. replica.Registers.EpochVoters.Select(static voter => voter.Value)],
@@ -197,12 +200,12 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
     private readonly record struct Announcement(
         bool Leads, Term Term, LogIndex Configuration, ShardState State, SlotEpochs Slots, ulong Moves,
         ShardMode Mode, string OutOfSync, IReadOnlyList<NodeId> EpochVoters, (int Version, bool IsPaused) Ring,
-        ulong Access, int Transfers)
+        ulong Access, int Transfers, bool IsRecovering)
     {
         public bool Equals(Announcement other) =>
             Leads == other.Leads && Term == other.Term && Configuration == other.Configuration && State == other.State
             && Moves == other.Moves && Mode == other.Mode && OutOfSync == other.OutOfSync && Ring == other.Ring
-            && Access == other.Access && Transfers == other.Transfers
+            && Access == other.Access && Transfers == other.Transfers && IsRecovering == other.IsRecovering
             && ReferenceEquals(Slots, other.Slots) && ReferenceEquals(EpochVoters, other.EpochVoters);
 
         public override int GetHashCode() => Configuration.GetHashCode();

@@ -9,7 +9,8 @@ namespace Flotilla.Shards.Drivers.Moves;
 /// <summary>
 /// Repairs a shard that has lost a majority of its nodes, and was recovered from a replica that lagged. Such a shard may not know how its
 /// moves of slots to other shards have ended. The two cases are listed below. A slot's <em>epoch</em> counts how often the slot has moved,
-/// so the shard with the highest epoch is its owner.
+/// so the shard with the highest epoch is its owner. From <see cref="Primitives.FormatLevel.SlotRepair"/> on,
+/// <see cref="Recovery.SlotRepair"/> resolves both cases before the shard serves.
 /// <para>These are pure functions. Use them only after the inconsistency has lasted for <see cref="TimeoutMs"/>, since any healthy move
 /// briefly passes through the same states.</para>
 /// </summary>
@@ -30,11 +31,12 @@ public static class MissedMoves
     /// <summary>Gives up the slots that other shards own; one step for each such shard.</summary>
     /// <param name="ownership">The applied state.</param>
     /// <param name="view">The leader's view of which shard owns each slot.</param>
-    public static IEnumerable<ShardLogEntry> Yield(Ownership ownership, OwnershipView view)
+    /// <param name="atRisk">Slots that stay, because their owner may be about to lose them in a recovery of its own.</param>
+    public static IEnumerable<ShardLogEntry> Yield(Ownership ownership, OwnershipView view, SlotSet atRisk)
     {
         ArgumentNullException.ThrowIfNull(ownership);
         ArgumentNullException.ThrowIfNull(view);
-        var lostSlotsByOwner = view.Overruled(ownership.Slots).Slots().GroupBy(slot => view.OwnerOf(slot)!.Key);
+        var lostSlotsByOwner = view.Overruled(ownership.Slots).Except(atRisk).Slots().GroupBy(slot => view.OwnerOf(slot)!.Key);
         return lostSlotsByOwner.Select(slots =>
         {
             var owner = slots.Key;

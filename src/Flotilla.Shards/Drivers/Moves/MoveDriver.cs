@@ -73,6 +73,9 @@ public sealed class MoveDriver
         set => _target.DesiredSlots = value;
     }
 
+    /// <inheritdoc cref="ReplicaMoves.SlotsAtRisk"/>
+    public SlotSet SlotsAtRisk { get; set; } = SlotSet.Empty;
+
     /// <summary>
     /// Whether this shard's nodes have memory and disk for more records. Otherwise no move to this shard begins, and staging
     /// waits. Slots that are already frozen still arrive.
@@ -137,6 +140,15 @@ public sealed class MoveDriver
 
         _hasNews = false;
         SyncWithAppliedState(machine, now);
+        if (machine.Ownership.IsRolledBack)
+        {
+            // The shard answers no source and purges nothing until its slots are repaired (RecoveryRules).
+            _target.DropMessages();
+            machine.Store.Moving.Clear();
+            NextDeadline = Instant.Never;
+            return;
+        }
+
         var clock = new ShardClock(StampMs, machine.Ownership.Time.OffsetMs);
         _target.Clock = machine.Level >= FormatLevel.AgreedTime ? clock : null;
         _target.Step(machine, now, allowance, output);
@@ -147,7 +159,7 @@ public sealed class MoveDriver
             var move = _moves[outgoing.Begin];
             if (_retiredGroups.Contains(outgoing.Target))
             {
-                EndWithoutTarget(outgoing, now, output);
+                EndWithoutTarget(outgoing, machine.Level, now, output);
                 continue;
             }
 
@@ -211,21 +223,23 @@ public sealed class MoveDriver
         _answers.Clear();
     }
 
-    // Ends a move whose target has retired. The target can't have accepted the slots of an open move, because a shard that has accepted
-    // slots does not retire before the source has closed the move.
-    private void EndWithoutTarget(OutgoingMove move, Instant now, MoveOutput output)
+    // Ends a move whose target has retired. A shard that has accepted slots does not retire by itself before the source has closed the
+    // move. But a target that an operator has discarded may have served frozen slots, or moved them on, so they need a repair.
+    private void EndWithoutTarget(OutgoingMove move, int level, Instant now, MoveOutput output)
     {
         ShardLogEntry step = move.Phase switch
         {
             OutgoingPhase.Copying => new ShardLogEntry.Cancel(move.Begin),
+            OutgoingPhase.Frozen when level >= FormatLevel.SlotRepair => new ShardLogEntry.Claim(move.Slots),
             OutgoingPhase.Frozen => new ShardLogEntry.Unfreeze(move.Begin),
             _ => new ShardLogEntry.Close(move.Begin),
         };
         _moves[move.Begin].Propose(step, now, output);
     }
 
-    // A purge scans the whole shard. So it waits for larger running moves, unless its slots or the space that they take are needed.
-    private bool PurgeWaitsForMoves(StateMachine machine)
+    // A purge scans the whole shard, so it waits for larger running moves, and a shard that is about to retire needs none. It also waits
+    // while it would delete what may be the last copy of a slot. But it never waits if its slots or their space are needed.
+    private bool PurgeWaits(StateMachine machine)
     {
         var ownership = machine.Ownership;
         var hasBegun = ownership.Purge.Walking is not null;
@@ -235,7 +249,9 @@ public sealed class MoveDriver
             return false;
         }
 
-        return machine.Records.Bytes >= _options.LargeShardBytes && ownership.Leaving.Count > ownership.ToPurge.Count;
+        var waitsForMoves = machine.Records.Bytes >= _options.LargeShardBytes && ownership.Leaving.Count > ownership.ToPurge.Count;
+        var isAboutToRetire = ownership is { State: ShardState.Leaving, Slots.Count: 0 };
+        return waitsForMoves || isAboutToRetire || ownership.Purge.Intact.Overlaps(SlotsAtRisk);
     }
 
     // A purge is throttled like a move, so that clients notice neither.
@@ -263,7 +279,7 @@ public sealed class MoveDriver
         }
 
         _proposedPurge = null; // So no retry is scheduled if the purge has to wait.
-        if (allowance <= 0 || PurgeWaitsForMoves(machine))
+        if (allowance <= 0 || PurgeWaits(machine))
         {
             return;
         }

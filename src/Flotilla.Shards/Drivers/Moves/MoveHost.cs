@@ -2,6 +2,7 @@ using Flotilla.Raft;
 using Flotilla.Shards.Hosting.Moves;
 using Flotilla.Shards.State;
 using Flotilla.Topology;
+using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Shards.Drivers.Moves;
 
@@ -64,6 +65,20 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
             }
         }
     }
+
+    /// <summary>This shard and its group.</summary>
+    public ShardKey Key => new(shard, group.Value);
+
+    /// <inheritdoc cref="ReplicaMoves.SlotsAtRisk"/>
+    public SlotSet SlotsAtRisk
+    {
+        get;
+        set
+        {
+            field = value;
+            Wake();
+        }
+    } = SlotSet.Empty;
 
     /// <summary>Whether this shard's nodes have memory and disk space for the records of an incoming move.</summary>
     public bool HasMemory { get; set; } = true;
@@ -161,6 +176,7 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
         _driver.HeldByAll = heldByAll;
         _driver.HasMemory = HasMemory;
         _driver.StampMs = StampMs;
+        _driver.SlotsAtRisk = SlotsAtRisk;
 
         // A source learns that this shard has accepted its slots only once all in-sync members have stored that entry.
         var isAcceptReplicated = _driver.Awaited is { } awaited && (heldByAll is null || heldByAll >= awaited);

@@ -4,6 +4,7 @@ using Flotilla.Scripts;
 using Flotilla.Shards.Admission;
 using Flotilla.Shards.Admission.Writes;
 using Flotilla.Shards.Drivers.Epochs;
+using Flotilla.Shards.Drivers.Recovery;
 using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Hosting.Modes;
 using Flotilla.Shards.Hosting.Moves;
@@ -51,6 +52,16 @@ public sealed class ReplicaMoves : ReplicaPart
         set => _host.DesiredSlots = value;
     }
 
+    /// <summary>
+    /// The slots that have no owner with a leader and a majority. A recovery may need the records that they have left here, so these are
+    /// not purged. None until this is set.
+    /// </summary>
+    public SlotSet SlotsAtRisk
+    {
+        get => _host.SlotsAtRisk;
+        set => _host.SlotsAtRisk = value;
+    }
+
     /// <summary>Whether the shard is so large that a move should scan it only once.</summary>
     public bool IsCostlyToScan => Machine.Records.Bytes >= Options.Moves.LargeShardBytes;
 
@@ -72,7 +83,7 @@ public sealed class ReplicaMoves : ReplicaPart
 
     /// <summary>
     /// Proposes a step at the next flush. The node may ask for Begin, Cancel, SetState, SetRing, SetAccess, Renew, and
-    /// what <see cref="MissedMoves"/> returns; the replica proposes all others itself.
+    /// what <see cref="MissedMoves"/> and <see cref="SlotRepair"/> return; the replica proposes all others itself.
     /// </summary>
     /// <returns>
     /// False if this replica does not lead, or if its log can't contain the step yet (<see cref="FormatLevel.Ring"/>).
@@ -117,6 +128,11 @@ public sealed class ReplicaMoves : ReplicaPart
             _host.Receive(message);
         }
     }
+
+    /// <summary>What this replica has of each slot, for the repair after a recovery.</summary>
+    /// <param name="source">Whether this replica has just been confirmed as the leader.</param>
+    public SlotHoldings Holdings(HoldingsSource source) =>
+        SlotHoldings.Of(_host.Key, source, Machine) with { LogEnd = new(Raft.Log.LastTerm.Value, Raft.Log.LastIndex.Value) };
 
     /// <summary>The space that the records of a slot take, in bytes.</summary>
     public long BytesOf(Slot slot) => Machine.Store.Counts.BytesOf(slot);
@@ -171,6 +187,7 @@ public sealed class ReplicaMoves : ReplicaPart
         ShardLogEntry.SetAccess => Raft.Level >= FormatLevel.Access,
         ShardLogEntry.Renew => Raft.Level >= FormatLevel.Renewal,
         ShardLogEntry.Yield => Raft.Level >= FormatLevel.Recovery,
+        ShardLogEntry.RecoveryStep => Raft.Level >= FormatLevel.SlotRepair,
         _ => true,
     };
 
@@ -202,24 +219,23 @@ public sealed class ReplicaMoves : ReplicaPart
             step = accept with { Renewal = default }; // Versions may repeat, as after any recovery below this format level.
         }
 
-        if (step is ShardLogEntry.Freeze freeze)
+        if (step is ShardLogEntry.Freeze freeze && Ownership.OutgoingByBegin.TryGetValue(freeze.Move, out var move))
         {
-            DrainFor(freeze, Now);
+            Drain(move.Slots.Slots, Now);
+        }
+        else if (step is ShardLogEntry.Renew && Machine.Transactions.HasParts)
+        {
+            Drain(Ownership.Slots.Slots, Now);
         }
 
         var stampMs = Context.LogClock.Stamp(clock);
         return Context.Propose(ShardLogCodec.Encode(stampMs, step), stampMs, Now) is not null;
     }
 
-    // A Freeze has no effect while a transaction is prepared in its slots, and is then repeated. So new transactions are refused there for
-    // a while, to let the prepared ones end. If one of those is stuck, refusing others would not help.
-    private void DrainFor(ShardLogEntry.Freeze freeze, Instant now)
+    // A Freeze or a Renew has no effect while a transaction is prepared in its slots, and is then repeated. So new transactions are refused
+    // there for a while, to let the prepared ones end. If one of those is stuck, refusing others would not help.
+    private void Drain(SlotSet slots, Instant now)
     {
-        if (Ownership.OutgoingByBegin.GetValueOrDefault(freeze.Move)?.Slots.Slots is not { } slots)
-        {
-            return;
-        }
-
         var isAnyStuck = Machine.Transactions.PartsIn(slots).Any(part => Machine.LogTimeMs - part.LogTimeMs >= 2 * part.Attempt.TimeoutMs);
         if (!isAnyStuck)
         {

@@ -49,6 +49,9 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
     /// <summary>Queues a message from a source for the next <see cref="Step"/>.</summary>
     public void Hear(MoveMessage message) => _inbox.Enqueue(message);
 
+    /// <summary>Discards the queued messages. Their sources repeat them.</summary>
+    public void DropMessages() => _inbox.Clear();
+
     /// <summary>Handles received messages, and reports changes.</summary>
     public void Step(StateMachine machine, Instant now, long allowance, MoveOutput output)
     {

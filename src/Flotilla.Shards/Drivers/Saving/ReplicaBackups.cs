@@ -89,6 +89,11 @@ public sealed class ReplicaBackups : ReplicaPart
                 + "and in mode async every voter";
         }
 
+        if (!Ownership.Unconfirmed.IsEmpty)
+        {
+            return "its recovery has not ended: see flotilla status";
+        }
+
         return Ownership.Frozen.IsEmpty ? PartRefusal(through) : "a move of its slots does not end";
     }
 

@@ -1,3 +1,4 @@
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.State.ExactlyOnce;
@@ -19,11 +20,12 @@ namespace Flotilla.Shards.State.Moves;
 /// A target's <em>floor</em> is the index in a source's log up to which all moves from that source are over.</para>
 /// </summary>
 /// <remarks>
-/// <para>Invariants over the states of all shards, after any applied entries (docs/internals/sharding.md):</para>
+/// <para>Invariants over the states of all shards (docs/internals/sharding.md). <see cref="RecoveryRules"/> restores them after a
+/// recovery:</para>
 /// <list type="number">
 /// <item><b>One owner.</b> At each epoch of a slot, at most one shard owns it. At any time, at most one shard
 /// <em>serves</em> it, which means that it owns the slot and has not frozen it.</item>
-/// <item><b>One history.</b> Each new owner raises the slot's epoch by one, and starts with the previous owner's state
+/// <item><b>One history.</b> Each new owner raises the slot's epoch, and starts with the previous owner's state
 /// at its Freeze.</item>
 /// <item><b>One outcome.</b> A log applies Accept or Abort of a move, never both. A source ends a frozen move only as
 /// the target's log says.</item>
@@ -110,17 +112,24 @@ internal sealed class MoveRules(
 
         if (hadEffect && step is not (ShardLogEntry.Stage or ShardLogEntry.Purge))
         {
-            ownership.Recount();
-            expiry.Held = ownership.Held;
-            if (ownership.Staged.IsEmpty)
-            {
-                staged.Clear();
-            }
-
-            DropJournalsOfEndedMoves();
+            Refresh();
         }
 
         return hadEffect;
+    }
+
+    /// <summary>Updates all that is derived from the slots and moves. Must be called after they have changed.</summary>
+    public void Refresh()
+    {
+        ownership.Changed();
+        ownership.Recount();
+        expiry.Held = ownership.Held;
+        if (ownership.Staged.IsEmpty)
+        {
+            staged.Clear();
+        }
+
+        store.Journals.RemoveAll(journal => ownership.OutgoingByBegin.GetValueOrDefault(journal.Move.Begin) is not { Slots.Count: > 0 });
     }
 
     /// <summary>Sets the mode that follows a register epoch, as SetMode does.</summary>
@@ -142,10 +151,7 @@ internal sealed class MoveRules(
         if (doubtful.Length > 0)
         {
             Array.ForEach(doubtful, move => ownership.OutgoingByBegin.Remove(move.Begin));
-            DropJournalsOfEndedMoves();
-            ownership.Changed();
-            ownership.Recount();
-            expiry.Held = ownership.Held;
+            Refresh();
         }
     }
 
@@ -191,7 +197,7 @@ internal sealed class MoveRules(
     {
         var namesOtherGroup = ownership.Group != default && ownership.Group != step.Source;
         var isMalformed = step.Target == step.Source || step.Slots.Count == 0 || namesOtherGroup;
-        var slotsAreFree = ownership.Owns(step.Slots) && !ownership.Leaving.Overlaps(step.Slots.Slots);
+        var slotsAreFree = ownership.Owns(step.Slots) && !ownership.Leaving.Overlaps(step.Slots.Slots) && !ownership.IsRecovering;
         if (isMalformed || !slotsAreFree || ownership.OutgoingByBegin.Count >= Ownership.MaxMoves)
         {
             return false;
@@ -243,12 +249,14 @@ internal sealed class MoveRules(
         return false;
     }
 
-    private void DropJournalsOfEndedMoves() =>
-        store.Journals.RemoveAll(journal => ownership.OutgoingByBegin.GetValueOrDefault(journal.Move.Begin) is not { Slots.Count: > 0 });
-
     private bool Cede(OutgoingMove move)
     {
         Give(move.Slots.Next(), move.TargetShard, move.Target, move.FrozenAt);
+        if (lifetimes.Level >= FormatLevel.SlotRepair)
+        {
+            ownership.Purge.Intact = ownership.Purge.Intact.Union(move.Slots.Slots);
+        }
+
         return End(move, OutgoingPhase.Released);
     }
 
@@ -256,8 +264,10 @@ internal sealed class MoveRules(
     // are cancelled. The other slots of these moves stay here, until they are yielded too.
     private bool Yield(ShardLogEntry.Yield step, LogIndex index)
     {
+        var yieldsTies = lifetimes.Level >= FormatLevel.SlotRepair;
         var outdatedSlots = SlotSet.Of(step.Slots.Entries()
-            .Where(claim => ownership.Slots[claim.Slot] is { IsNone: false } here && here < claim.Epoch)
+            .Where(claim => ownership.Slots[claim.Slot] is { IsNone: false } here
+                && (yieldsTies ? here <= claim.Epoch : here < claim.Epoch))
             .Select(static claim => claim.Slot));
         if (outdatedSlots.IsEmpty)
         {
@@ -287,9 +297,7 @@ internal sealed class MoveRules(
 
     private static bool End(OutgoingMove move, OutgoingPhase phase)
     {
-        move.Phase = phase;
-        move.Slots = SlotEpochs.Empty;
-        move.Sessions = [];
+        move.End(phase);
         return true;
     }
 
@@ -411,7 +419,7 @@ internal sealed class MoveRules(
             return false;
         }
 
-        Drop(move);
+        ownership.Abort(move);
         return true;
     }
 
@@ -423,23 +431,8 @@ internal sealed class MoveRules(
         }
 
         ownership.Floors[step.Source.Value] = step.Floor;
-        foreach (var move in ownership.Incoming.Where(m => m.Id.Source == step.Source && m.Id.Begin <= step.Floor).ToArray())
-        {
-            if (move.IsUndecided)
-            {
-                Drop(move);
-            }
-
-            ownership.IncomingById.Remove(move.Id);
-        }
-
+        ownership.RemoveIncoming(id => id.Source == step.Source && id.Begin <= step.Floor);
         return true;
-    }
-
-    private void Drop(IncomingMove move)
-    {
-        ownership.Purge.Pending = ownership.Purge.Pending.Union(move.Slots.Slots);
-        move.Decide(IncomingPhase.Aborted);
     }
 
     private bool SetState(ShardState state)

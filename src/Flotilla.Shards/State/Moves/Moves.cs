@@ -72,6 +72,14 @@ public sealed class OutgoingMove
 
     /// <summary>The sessions at the Freeze; none unless the move is frozen.</summary>
     internal IReadOnlyList<CopiedSession> Sessions { get; set; } = [];
+
+    /// <summary>Ends the move and keeps only its outcome.</summary>
+    internal void End(OutgoingPhase outcome)
+    {
+        Phase = outcome;
+        Slots = SlotEpochs.Empty;
+        Sessions = [];
+    }
 }
 
 /// <summary>

@@ -20,6 +20,12 @@ internal sealed class PurgeWalk
     /// <summary>The slots that wait, including those of the current walk.</summary>
     public SlotSet Pending { get; set; } = SlotSet.Empty;
 
+    /// <summary>
+    /// The waiting slots that still have all records with which they left. A recovery can return to these copies. Always empty below format
+    /// level <see cref="Primitives.FormatLevel.SlotRepair"/>.
+    /// </summary>
+    public SlotSet Intact { get; set; } = SlotSet.Empty;
+
     /// <summary>The slots of the current walk; null if there is none.</summary>
     public SlotSet? Walking { get; set; }
 
@@ -45,6 +51,7 @@ internal sealed class PurgeWalk
 
         Walk = step.Walk;
         Walking ??= Pending;
+        Intact = Intact.Except(Walking);
         At = step.To.ToArray();
         removal = Remove(Walking, step.From.ToArray(), isLast ? null : EndOfSearch(At, Walking), store, expiry);
         if (isLast)
@@ -54,6 +61,19 @@ internal sealed class PurgeWalk
         }
 
         return true;
+    }
+
+    /// <summary>Keeps the records that some slots still have.</summary>
+    public void Spare(SlotSet slots)
+    {
+        Pending = Pending.Except(slots);
+        Intact = Intact.Except(slots);
+        Walking = Walking?.Except(slots);
+        if (Walking is { IsEmpty: true })
+        {
+            Walking = null;
+            At = [];
+        }
     }
 
     /// <summary>

@@ -75,11 +75,14 @@ internal sealed class ClusterOperator(WholeRun run)
     }
 
     /// <summary>Asks once to continue a shard without its lost majority. Returns the nodes that the answer calls shut out.</summary>
-    public async Task<List<WholeNode>> TryRecoverAsync(int shard)
+    public async Task<List<WholeNode>> TryRecoverAsync(int shard) =>
+        ShutOutBy(await TryAsync("recover", $"/raft/recover?shard={shard}&confirm=true"), Nodes);
+
+    /// <summary>The nodes that the answer to a recovery calls shut out.</summary>
+    public static List<WholeNode> ShutOutBy(HttpReply answer, List<WholeNode> nodes)
     {
-        var answer = (await TryAsync("recover", $"/raft/recover?shard={shard}&confirm=true")).Body;
-        var sentence = Array.Find(answer.Split(". "), static one => one.Contains("excluded permanently", StringComparison.Ordinal)) ?? "";
-        return Nodes.FindAll(node => sentence.Split(' ', ',').Contains(node.Options.NodeId.Value));
+        var sentence = Array.Find(answer.Body.Split(". "), static one => one.Contains("excluded permanently", StringComparison.Ordinal));
+        return nodes.FindAll(node => (sentence ?? "").Split(' ', ',').Contains(node.Options.NodeId.Value));
     }
 
     public async Task AddNodeAsync()

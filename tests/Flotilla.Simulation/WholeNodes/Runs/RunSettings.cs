@@ -82,6 +82,9 @@ internal sealed record RunSettings(
     /// <summary>The rolling restart of this run; null if it has none.</summary>
     public RollingRestart? Restart { get; init; }
 
+    /// <summary>The cluster loses a majority, or all nodes, while shards are added and removed.</summary>
+    public bool LosesNodesAmongMoves { get; init; }
+
     /// <summary>What the cluster loses after it has healed.</summary>
     public Disaster Disaster { get; init; }
 

@@ -12,6 +12,7 @@ using Flotilla.Simulation.WholeNodes.Fleet;
 using Flotilla.Simulation.WholeNodes.Limits;
 using Flotilla.Simulation.WholeNodes.Placement;
 using Flotilla.Simulation.WholeNodes.Quotas;
+using Flotilla.Simulation.WholeNodes.Recoveries;
 using Flotilla.Simulation.WholeNodes.Restarts;
 using Flotilla.Simulation.WholeNodes.Syncs;
 using Flotilla.Simulation.WholeNodes.Transactions;
@@ -66,6 +67,9 @@ public sealed class WholeRun
 
     /// <summary>A million seeds from this one on give each node several event loops, in other kinds of runs in turn.</summary>
     public const ulong FirstLoopSeed = 18_000_001;
+
+    /// <summary>A million seeds from this one on lose a majority or all nodes among slot moves, and are recovered or restored.</summary>
+    public const ulong FirstRecoverySeed = 19_000_001;
 
     private const double FaultSeconds = 15;
 
@@ -231,6 +235,7 @@ public sealed class WholeRun
     /// <summary>Adapts the drawn settings to the kind of run that a seed has.</summary>
     private RunSettings SettingsOf(ulong seed) => seed switch
     {
+        >= FirstRecoverySeed and < FirstRecoverySeed + 1_000_000 => RecoveryRun.SettingsOf(seed, Settings),
         >= FirstLoopSeed and < FirstLoopSeed + 1_000_000 => LoopSettingsOf(seed - FirstLoopSeed),
         >= FirstCachingDisasterSeed and < FirstCachingSeed + 1_000_000 => CachingDisasterSettingsOf(seed - FirstCachingDisasterSeed),
         >= FirstCachingSeed and < FirstCachingSeed + 1_000_000 => Settings.ForCaching(seed),
@@ -319,6 +324,7 @@ public sealed class WholeRun
 
     private Func<Task>? RunWithOwnFaults() => Settings switch
     {
+        { LosesNodesAmongMoves: true } => new RecoveryRun(this).RunAsync,
         { ClockJump: { } jump } => new ClockRun(this, jump).RunAsync,
         { Rebuild: { } rebuild } => new BootstrapRun(this, rebuild).RunAsync,
         { Restart: { } restart } => new RestartRun(this, restart).RunAsync,

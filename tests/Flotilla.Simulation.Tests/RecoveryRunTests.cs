@@ -1,0 +1,16 @@
+using Flotilla.Simulation.WholeNodes.Runs;
+
+namespace Flotilla.Simulation.Tests;
+
+/// <summary>Whole nodes that lose a majority, or all nodes, while shards are added and removed.</summary>
+public sealed class RecoveryRunTests
+{
+    [Fact]
+    [Trait("Hazard", "72")]
+    [Trait("Hazard", "126")]
+    public void Every_slot_gets_one_owner_with_its_newest_copy_and_versions_rise()
+    {
+        string[] events = ["add shard", "remove shard", "recover", "restore", "key that has lost writes"];
+        SeedBlock.Of(WholeRun.FirstRecoverySeed, quick: 1, full: 8, soak: 200).Pass(Coverage.Of(events));
+    }
+}

@@ -65,6 +65,9 @@ public readonly record struct Outcome(CommandResult Result, ScanPage? Page, Node
     /// <summary>An outcome that has only a result code and a message.</summary>
     public static Outcome Of(ResultCode code, string? detail, NodeId leader = default) => new(CommandResult.Of(code), null, leader, detail);
 
+    /// <summary>An outcome that has only a result and a message.</summary>
+    public static Outcome Of(CommandResult result, string? detail, NodeId leader = default) => new(result, null, leader, detail);
+
     /// <summary>The refusal of a request because too many wait already.</summary>
     public static Outcome OfFullQueue(string detail, NodeId leader = default) =>
         new(CommandResult.Of(BusyCause.Queue), null, leader, detail);

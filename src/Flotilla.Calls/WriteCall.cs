@@ -186,8 +186,9 @@ public sealed class WriteCall : ClientCall
         }
     }
 
-    private protected override Outcome? OutcomeInsteadOfRetry(in Outcome outcome) =>
-        _doubt is null && RetryPolicy.NobodyHasSpace ? Calls.Outcome.Of(ResultCode.Overloaded, outcome.Detail, outcome.Leader) : null;
+    private protected override Outcome? OutcomeInsteadOfRetry(in Outcome outcome) => _doubt is null && RetryPolicy.NobodyHasSpace
+        ? Calls.Outcome.Of(CommandResult.Of(new Reason.NoSpaceHere(NeedsSpace: true)), outcome.Detail, outcome.Leader)
+        : null;
 
     // With an attempt in doubt, a refusal would wrongly tell the client that nothing was written.
     private protected override Outcome GivenUp(in Outcome refusal) =>

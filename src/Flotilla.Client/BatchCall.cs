@@ -217,7 +217,7 @@ internal sealed class BatchCall(
 
         return Array.FindAll(indexes, again.Contains);
 
-        bool HasOutcome(int index) => outcome == CallOutcome.Unknown ? IsInDoubt(index) : _results[index].Outcome == outcome;
+        bool HasOutcome(int index) => outcome == CallOutcome.Unknown ? IsInDoubt(index) : IsRefusedForNow(index);
     }
 
     /// <summary>
@@ -286,7 +286,7 @@ internal sealed class BatchCall(
         foreach (var index in indexes)
         {
             // A command that was refused for now is retried alone. Without an answer the timeout has passed, so its result is final.
-            var isRefusedForNow = isAnswered && _results[index].Outcome == CallOutcome.Unavailable;
+            var isRefusedForNow = isAnswered && IsRefusedForNow(index);
             OnEnded(index, isRefusedForNow || MustBeSentAlone(index) ? null : _results[index]);
         }
     }
@@ -315,6 +315,9 @@ internal sealed class BatchCall(
     }
 
     private bool IsInDoubt(int index) => _results[index] is { Outcome: CallOutcome.Unknown, Error: not { IsForgotten: true } };
+
+    private bool IsRefusedForNow(int index) =>
+        _results[index].Outcome == CallOutcome.Unavailable && !options.GivesUpAt(_results[index].Error);
 
     // Whether the batch has refused a command that can succeed as a request of its own.
     private bool MustBeSentAlone(int index) => _results[index] is { Outcome: not CallOutcome.Unknown, Error.Code: { } code } && code switch

@@ -165,6 +165,7 @@ internal static class BatchJson
         var status = 0;
         var recordExisted = true;
         var isForgotten = false;
+        var exhausted = ExhaustedResource.None;
         long? expiresAtMs = null;
         byte[]? value = null;
         string? version = null, type = null, code = null, detail = null;
@@ -227,6 +228,11 @@ internal static class BatchJson
                 reader.Read();
                 isForgotten = reader.GetBoolean();
             }
+            else if (reader.ValueTextEquals("exhausted"u8))
+            {
+                reader.Read();
+                exhausted = ProblemAnswer.ResourceNamed(reader.GetString());
+            }
             else
             {
                 reader.Read();
@@ -239,7 +245,11 @@ internal static class BatchJson
             return new BatchResult(CallOutcome.Ok, value, version, null) { Type = type, ExpiresAt = FlotillaRecord.ExpiryOf(expiresAtMs) };
         }
 
-        var error = new CallError(code ?? "not_found", detail ?? "there was no such record", status) { IsForgotten = isForgotten };
+        var error = new CallError(code ?? "not_found", detail ?? "there was no such record", status)
+        {
+            IsForgotten = isForgotten,
+            Exhausted = exhausted,
+        };
         return new BatchResult(OutcomeOf(status, code), default, version, error);
     }
 

@@ -54,6 +54,12 @@ public sealed record FlotillaClientOptions
     internal bool IsBulk { get; init; }
 
     /// <summary>
+    /// Whether writes to a full quota or disk are retried until the timeout. A long copy of data waits, so that its operator can make
+    /// space and need not start again.
+    /// </summary>
+    internal bool WaitsForSpace { get; init; }
+
+    /// <summary>
     /// Gets the timeout of a single write attempt, after which the outcome of that attempt is unknown. The default is 6 seconds, slightly
     /// more than a node's own timeout, so that the node's definite response can still arrive. With <see cref="ExactlyOnce"/>, an attempt
     /// takes at most 60 % of <see cref="Timeout"/>, which leaves time for a retry.
@@ -139,6 +145,9 @@ public sealed record FlotillaClientOptions
     public TimeProvider TimeProvider { get; init; } = TimeProvider.System;
 
     internal static bool IsName(ReadOnlySpan<char> name) => name.Length <= 64 && !name.ContainsAnyExceptInRange(' ', '~');
+
+    /// <summary>Whether a call ends at once with this refusal, because only more space would cure it.</summary>
+    internal bool GivesUpAt(CallError? refusal) => !WaitsForSpace && refusal is { Exhausted: not ExhaustedResource.None };
 
     // An attempt gets at most 60 % of the call's timeout, which leaves time for a retry.
     private TimeSpan CappedByTimeout(int seconds) => TimeSpan.FromSeconds(Math.Min(seconds, 0.6 * Timeout.TotalSeconds));

@@ -25,9 +25,21 @@ public sealed class FlotillaException : Exception
     /// <summary>Gets the stable error code, such as <c>no_quorum</c> or <c>too_large</c>. See also <see cref="CallError.Code"/>.</summary>
     public string Code => Data[nameof(Code)] as string ?? "";
 
+    /// <summary>
+    /// Gets what is full, if the write is rejected until someone frees space or raises a quota. The client does not retry such a write.
+    /// </summary>
+    public ExhaustedResource Exhausted
+    {
+        get => Data[nameof(Exhausted)] is int resource ? (ExhaustedResource)resource : ExhaustedResource.None;
+        init => Data[nameof(Exhausted)] = (int)value;
+    }
+
     /// <summary>Gets the check that failed if a transaction threw with the code <c>version_mismatch</c>; otherwise null.</summary>
     public AtomicStep.Check? FailedCheck { get; init; }
 
     internal static FlotillaException Of(CallOutcome outcome, CallError error) => new(
-        outcome, error.Code, $"{error.Code}: {error.Message}{(outcome == CallOutcome.Unknown ? " (the write may have happened)" : "")}");
+        outcome, error.Code, $"{error.Code}: {error.Message}{(outcome == CallOutcome.Unknown ? " (the write may have happened)" : "")}")
+    {
+        Exhausted = error.Exhausted,
+    };
 }

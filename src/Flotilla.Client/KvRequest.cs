@@ -52,7 +52,7 @@ internal sealed record KvRequest
     /// </summary>
     public bool IsAdministrative { get; init; }
 
-    /// <summary>Whether status 429, as from a full quota, is retried. False if the caller handles that status itself.</summary>
+    /// <summary>Whether status 429, as from a busy shard, is retried. False if the caller handles that status itself.</summary>
     public bool WaitsForCapacity { get; init; } = true;
 
     /// <summary>Allows a stale read.</summary>

@@ -42,5 +42,14 @@ internal static class ProblemAnswer
     {
         Shards = problem?.Shards ?? [],
         Command = problem?.Command,
+        Exhausted = ResourceNamed(problem?.Exhausted),
+    };
+
+    /// <summary>Reads the field <c>exhausted</c> of a problem.</summary>
+    public static ExhaustedResource ResourceNamed(string? name) => name switch
+    {
+        Problem.ExhaustedQuota => ExhaustedResource.Quota,
+        Problem.ExhaustedDisk => ExhaustedResource.Disk,
+        _ => ExhaustedResource.None,
     };
 }

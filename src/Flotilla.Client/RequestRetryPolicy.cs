@@ -199,6 +199,11 @@ internal sealed class RequestRetryPolicy(KvRequest request, WriteKeys keys, Flot
         {
             GiveUpAfter(reply);
         }
+        else if (Doubt is null && options.GivesUpAt(reply.Error))
+        {
+            // A write in doubt goes on, because its earlier attempt may yet be executed, and a retry then gets the stored result.
+            GiveUpAfter(reply);
+        }
         else if (reply.Leader is { } leader && leader != by)
         {
             Hint = leader;

@@ -21,7 +21,10 @@ public enum CallOutcome
     /// </summary>
     Failed,
 
-    /// <summary>No endpoint could execute the request before the timeout; nothing was written. A later call may succeed.</summary>
+    /// <summary>
+    /// No endpoint could execute the request before the timeout, or a quota or disk is full (<see cref="CallError.Exhausted"/>). Nothing
+    /// was written. A later call may succeed.
+    /// </summary>
     Unavailable,
 
     /// <summary>The write may have taken effect, or may still take effect, but at most once. Reads never have this outcome.</summary>
@@ -49,6 +52,9 @@ public sealed record CallError(string Code, string Message, int Status)
 
     /// <summary>Gets whether the endpoint is running, but the client rejected its TLS certificate.</summary>
     public bool IsCertificateRefused { get; init; }
+
+    /// <summary>Gets what is full, if the write is rejected until someone frees space or raises a quota.</summary>
+    public ExhaustedResource Exhausted { get; init; }
 
     /// <summary>The server no longer knows whether the write was executed, so a retry is useless.</summary>
     internal bool IsForgotten { get; init; }

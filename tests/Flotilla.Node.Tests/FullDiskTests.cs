@@ -105,6 +105,7 @@ public sealed class FullDiskTests
             using var answer = await cluster[requested].HttpPutAsync("k");
             Assert.Equal((HttpStatusCode.TooManyRequests, true), (answer.StatusCode, answer.Headers.RetryAfter is not null));
             Assert.Matches($"(?=.*\"code\":\"overloaded\").*\"detail\":\"{words}", await answer.Content.ReadAsStringAsync());
+            Assert.Contains("\"exhausted\":\"disk\"", await answer.Content.ReadAsStringAsync(), StringComparison.Ordinal);
         }
 
         await FreeAsync(node);

@@ -27,6 +27,7 @@ public sealed partial class PollingTests
         "Storage.Tests/Records/RocksDiskTests.cs",
 
         // Kestrel, TLS, the kernel's sockets, and real threads.
+        "Cli.Tests/Commands/Full_quotas.cs",
         "Cli.Tests/FromRedis/Following/Following_under_faults.cs",
         "Client.Tests/Over_TLS.cs",
         "Extensions.Tests/HostingTests.cs",

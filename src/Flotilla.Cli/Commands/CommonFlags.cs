@@ -87,6 +87,11 @@ internal static class CommonFlags
     public static int Explain(
         Invocation invocation, CallOutcome outcome, CallError? error, string ifUnknown = "read before you write again")
     {
+        if (outcome == CallOutcome.Unavailable && error?.Exhausted == ExhaustedResource.Quota)
+        {
+            outcome = CallOutcome.Failed; // The cluster is healthy, so a script must not take this for an outage.
+        }
+
         var reason = error is null ? outcome.ToString() : $"{error.Message} ({error.Code})";
         invocation.Shell.Tell(outcome switch
         {

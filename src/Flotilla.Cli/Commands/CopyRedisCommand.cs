@@ -105,7 +105,7 @@ internal sealed class CopyRedisCommand : CliCommand
 
         // No idempotency keys, as in `load`, because writing the same value twice is harmless.
         var options = BulkPuts.Options(clientOptions, KeyWriter.Workers) with { ExactlyOnce = false, TimeProvider = time };
-        using var client = new FlotillaClient(options);
+        using var client = new FlotillaClient(options with { WaitsForSpace = true });
         var status = await client.StatusAsync(retries.Stop);
         if (status.Document is not { ClusterId: var clusterId })
         {

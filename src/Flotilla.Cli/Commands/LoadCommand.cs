@@ -80,7 +80,7 @@ internal sealed class LoadCommand : CliCommand
             throw new UsageException("--last-wins and --exactly-once need idempotency keys: leave out --at-least-once");
         }
 
-        var clientOptions = CommonFlags.ClientOptions(invocation);
+        var clientOptions = CommonFlags.ClientOptions(invocation) with { WaitsForSpace = true };
         await using var time = new ClusterTime(clientOptions, invocation.Warn);
         var options = BulkPuts.Options(clientOptions, clients) with { ExactlyOnce = usesKeys, IsBulk = true, TimeProvider = time };
         using var client = new FlotillaClient(options);

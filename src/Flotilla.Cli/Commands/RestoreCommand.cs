@@ -131,7 +131,8 @@ internal sealed class RestoreCommand : CliCommand
     {
         // No idempotency keys: no other client writes these records, so a repeated put does no harm. The time to live is also
         // computed again for each attempt. Idempotency keys for millions of records would only cost the cluster memory.
-        return new ClientTransport(new FlotillaClient(BulkPuts.Options(options, workers) with { ExactlyOnce = false }));
+        var bulkOptions = BulkPuts.Options(options, workers) with { ExactlyOnce = false, WaitsForSpace = true };
+        return new ClientTransport(new FlotillaClient(bulkOptions));
     }
 
     /// <summary>Lists the users and quotas that would be restored, and asks for confirmation unless <c>--yes</c> is given.</summary>

@@ -72,6 +72,9 @@ public sealed record Problem(
     string Type, string Title, int Status, string? Detail, string Code, LeaderHint? Leader = null, string? Version = null,
     long? LogTimeMs = null, IReadOnlyList<ShardChangeDocument>? Shards = null, WaitingDocument? Node = null, string? Stretch = null)
 {
+    internal const string ExhaustedQuota = "quota";
+    internal const string ExhaustedDisk = "disk";
+
     /// <summary>
     /// Gets the zero-based index of the command that failed in an atomic batch; null if the error is not about one command.
     /// </summary>
@@ -90,6 +93,12 @@ public sealed record Problem(
     /// Gets true if the code is <c>overloaded</c> and the request needs more memory than even an idle node has; otherwise null.
     /// </summary>
     public bool? Permanent { get; init; }
+
+    /// <summary>
+    /// Gets <c>quota</c> or <c>disk</c> if the code is <c>overloaded</c> and the write is rejected until someone frees space or raises the
+    /// quota; otherwise null.
+    /// </summary>
+    public string? Exhausted { get; init; }
 }
 
 /// <summary>

@@ -94,6 +94,11 @@ internal static class KvStatus
         {
             trailers.Add(NoRetry);
         }
+        else if (Problems.ExhaustedIn(in result) is { } exhausted)
+        {
+            trailers.Add(new("flotilla-exhausted", exhausted));
+            trailers.Add(NoRetry);
+        }
 
         // An idempotency key can be limited to one stretch (a range of entries) of the shard's log. If that stretch has ended, name the
         // current one, so that the client can make a valid key.

@@ -139,6 +139,11 @@ internal static class BatchAnswers
             writer.WriteString("stretch"u8, problem.Stretch);
         }
 
+        if (problem.Exhausted is not null)
+        {
+            writer.WriteString("exhausted"u8, problem.Exhausted);
+        }
+
         if (problem.Forgotten is true)
         {
             writer.WriteBoolean("forgotten"u8, true);

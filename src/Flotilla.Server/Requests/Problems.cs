@@ -228,6 +228,14 @@ internal static class Problems
     /// <summary>The problem for a result, whose reason may say more than its code.</summary>
     public static ProblemKind Of(in CommandResult result) => result.Reason is Reason.TooManyRecords ? OverMemory : Of(result.Code);
 
+    /// <summary>What is full, if the refusal lasts until someone frees space or raises a limit; otherwise null.</summary>
+    public static string? ExhaustedIn(in CommandResult result) => result.Reason switch
+    {
+        Reason.OverQuota { NeedsSpace: true } => Problem.ExhaustedQuota,
+        Reason.NoSpaceHere { NeedsSpace: true } => Problem.ExhaustedDisk,
+        _ => null,
+    };
+
     /// <summary>The problem for a request that the authorizer has refused.</summary>
     public static ProblemKind Of(AuthCode code) => code switch
     {
@@ -278,7 +286,7 @@ internal static class Problems
     {
         var leader = kind == NotLeader ? new LeaderHint(answer.Leader.Value, answer.LeaderHttp) : null;
         var version = kind == VersionMismatch && !answer.Result.Version.IsNone ? answer.Result.Version.ToString() : null;
-        var document = Document(kind, answer.Detail, leader, version);
+        var document = Document(kind, answer.Detail, leader, version) with { Exhausted = ExhaustedIn(answer.Result) };
         if (AtomicBatch.FailedAt(answer.Result) is { } index)
         {
             document = document with { Command = index, Detail = $"commands[{index}]: {document.Detail}" };

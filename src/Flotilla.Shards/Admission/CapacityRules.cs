@@ -83,6 +83,10 @@ public sealed class CapacityRules : ReplicaPart
         2 * Raft.Configuration.Voters.Count(voter => voter != Context.Self && !Memory.LowOnDisk.Contains(voter))
             > Raft.Configuration.Voters.Count;
 
+    /// <summary>The result of a write to full disks. Waiting may help if there are caches, which shrink to make space.</summary>
+    public CommandResult FullDiskResult =>
+        CommandResult.Of(new Reason.NoSpaceHere(NeedsSpace: !Quotas.Table.All.Any(static quota => quota.Evicts)));
+
     /// <summary>Tells how much free space each quota has.</summary>
     internal QuotaRules Quotas { get; }
 
@@ -98,7 +102,7 @@ public sealed class CapacityRules : ReplicaPart
     /// <summary>The shortage of space that scripts must respect; null if there is enough space for all scripts.</summary>
     internal IShortage? ShortageForScripts()
     {
-        var refusal = DiskRefusal is null ? RefusalBy(Memory.Full) : CommandResult.Of(new Reason.NoSpaceHere());
+        var refusal = DiskRefusal is null ? RefusalBy(Memory.Full) : FullDiskResult;
         var isSevere = IsDiskVeryLow || VotersAmong(Memory.Overfull).Any();
         return refusal is null ? QuotaShortage.Of(Quotas) : new CapacityShortage(refusal.Value, isSevere);
     }

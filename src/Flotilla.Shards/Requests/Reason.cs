@@ -63,13 +63,16 @@ public abstract record Reason
 
     /// <summary>The write would exceed a quota.</summary>
     /// <param name="Text">The error message for clients, which names the quota.</param>
-    public sealed record OverQuota(string Text) : Reason;
+    /// <param name="NeedsSpace">Whether the refusal lasts until records are deleted or the quota is raised. False if the shard may make
+    /// space by itself, as it does in a quota that evicts.</param>
+    public sealed record OverQuota(string Text, bool NeedsSpace = false) : Reason;
 
     /// <summary>In a register mode: these voters have full disks. Their ids are joined by "and".</summary>
     public sealed record FullDisks(string Nodes) : Reason;
 
     /// <summary>The responding node is out of space. Only that node knows whether it lacks disk space or memory.</summary>
-    public sealed record NoSpaceHere : Reason;
+    /// <param name="NeedsSpace">Whether disks are full, and the refusal lasts until someone frees space on them.</param>
+    public sealed record NoSpaceHere(bool NeedsSpace = false) : Reason;
 
     /// <summary>A member that must hold every write does not answer.</summary>
     public sealed record SilentMember(NodeId Node) : Reason;

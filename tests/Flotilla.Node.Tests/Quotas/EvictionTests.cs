@@ -148,6 +148,9 @@ public sealed class EvictionTests
         Assert.Equal(":1", await client.CallAsync("EVAL", "return redis.call('del', 'lock')", "0"));
         Assert.InRange((cluster.World.Now - began).TotalSeconds, 0, 0.1);
 
+        // Clients keep retrying, because a cache may find records to evict later.
+        Assert.True((await cluster[0].Gateway.PutAsync(Database + "new", "1")).Result.Reason is Reason.OverQuota { NeedsSpace: false });
+
         _ = await client.CallAsync("FLUSHDB");
         Assert.Equal("+OK", await client.CallAsync("SET", "new", "1"));
         await Claim.WithinAsync(2, () => !cluster[0].Warns(), "no warning");

@@ -90,7 +90,7 @@ public sealed class RefusingQuotaTests
         await cluster.SetQuotaAsync("k", 5000);
         var answers = await Task.WhenAll(Enumerable.Range(100, 400).Select(i => cluster[i % 3].Gateway.PutAsync($"k{i}", Value).AsTask()));
         Assert.Equal(49, answers.Count(static answer => answer.Result.Code == ResultCode.Ok));
-        Assert.Equal(351, answers.Count(static answer => answer.Result.Reason is Reason.OverQuota));
+        Assert.Equal(351, answers.Count(static answer => answer.Result.Reason is Reason.OverQuota { NeedsSpace: true }));
     }
 
     [SimulatedFact(Seeds = "1"), Trait("Hazard", "101")]

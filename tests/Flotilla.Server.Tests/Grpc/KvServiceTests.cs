@@ -153,6 +153,15 @@ public sealed class KvServiceTests
         Assert.Equal(result == ResultCode.VersionMismatch ? "1.0.9.0" : null, status.Trailer("flotilla-version"));
     }
 
+    [Theory, InlineData(true, "quota", "-1"), InlineData(false, null, null)]
+    public void A_full_quota_ends_automatic_retries_unless_it_evicts(bool needsSpace, string? exhausted, string? pushback)
+    {
+        var refusal = CommandResult.Of(new Reason.OverQuota("full", needsSpace));
+        var status = Flotilla.Server.Grpc.KvStatus.Of(new Answer(refusal, new(1), default, null, null));
+        Assert.Equal((RpcCode.ResourceExhausted, "overloaded"), (status.Code, status.FlotillaCode));
+        Assert.Equal((exhausted, pushback), (status.Trailer("flotilla-exhausted"), status.Trailer("grpc-retry-pushback-ms")));
+    }
+
     [Fact]
     public async Task What_makes_no_sense_never_reaches_the_gateway()
     {

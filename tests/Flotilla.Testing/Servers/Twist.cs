@@ -34,6 +34,9 @@ public abstract record Twist
         /// <summary>Whether the answer says that a retry does not help.</summary>
         public bool? Permanent { get; init; }
 
+        /// <summary>What the answer says is full.</summary>
+        public string? Exhausted { get; init; }
+
         /// <summary>The other commands of a batch are refused with this one.</summary>
         public bool EndsBatch { get; init; }
 
@@ -46,6 +49,7 @@ public abstract record Twist
             {
                 Forgotten = Forgotten,
                 Permanent = Permanent,
+                Exhausted = Exhausted,
             };
         }
     }

@@ -69,15 +69,19 @@ internal static class DiskRules
             // It may also succeed if the write needs no space after all, like an increment whose counter has yet to be read from the disk.
             var certainlyLacksSpace = services.Host.IsFull || target.Replica.Capacity.MayGrowWhateverIsOnDisk(write);
             var isRetryUseless = stall is null && certainlyLacksSpace && !IsHandingOver(target, services);
-            var codeIfLeader = isRetryUseless ? ResultCode.Overloaded : ResultCode.NoQuorum;
-            return Outcome.Of(leads ? codeIfLeader : ResultCode.NotLeader, refusal);
+            if (leads && isRetryUseless)
+            {
+                return Outcome.Of(target.Replica.Capacity.FullDiskResult, refusal);
+            }
+
+            return Outcome.Of(leads ? ResultCode.NoQuorum : ResultCode.NotLeader, refusal);
         }
 
         if (!target.Replica.Raft.HasSpaceToCommit)
         {
             // The followers' disks are too full for any commit. Refuse at once, because waiting does not help.
             return Outcome.Of(
-                ResultCode.Overloaded,
+                target.Replica.Capacity.FullDiskResult,
                 $"the disks of {string.Join(" and ", target.Replica.Raft.WithoutSpace)} are full, so that no majority of shard "
                     + $"{target.Genesis.Shard} can keep a write. Nothing was written. Free up space there; writes resume automatically");
         }

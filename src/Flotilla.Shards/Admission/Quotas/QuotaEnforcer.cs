@@ -96,7 +96,7 @@ internal sealed class QuotaEnforcer(ReplicaContext context, WritePath path, Quot
             }
             else if (judgement == Judgement.IsRefused || HasTimedOutAtFullQuota(write, quota))
             {
-                path.Refuse(write, rules.Refuse(quota));
+                path.Refuse(write, rules.Refuse(quota, hasTimedOut: judgement == Judgement.Waits));
             }
             else
             {

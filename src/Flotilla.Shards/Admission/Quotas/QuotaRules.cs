@@ -122,7 +122,9 @@ internal sealed class QuotaRules(ReplicaContext context) : ReplicaPart(context)
     }
 
     /// <summary>Counts a refusal, and returns it.</summary>
-    public CommandResult Refuse(int quota)
+    /// <param name="quota">The full quota.</param>
+    /// <param name="hasTimedOut">The write was waiting, for example for a record that may show that it adds nothing.</param>
+    public CommandResult Refuse(int quota, bool hasTimedOut = false)
     {
         Counts.All[quota].Refused++;
         var (prefix, maxBytes, evicts) = Table.All[quota];
@@ -132,7 +134,7 @@ internal sealed class QuotaRules(ReplicaContext context) : ReplicaPart(context)
                 + "flotilla status says more"
             : "Nothing was written. Delete records, or raise it with flotilla quota set";
         var text = $"the quota for {Quota.NameOf(prefix)} is full ({ByteSize.Text(maxBytes)}{shardShare}). {remedy}";
-        return CommandResult.Of(new Reason.OverQuota(text));
+        return CommandResult.Of(new Reason.OverQuota(text, NeedsSpace: !evicts && !hasTimedOut));
     }
 
     // The size at which writes must stop. That is the limit, except for a cache that is still evicting down to a lowered limit.

@@ -85,7 +85,7 @@ internal sealed partial class EndlessWatch(
                 if (!_closed.IsCancellationRequested && reason != _failureCode)
                 {
                     _failureCode = reason;
-                    LogEnded(logger(), prefix, failure.Message);
+                    LogEnded(logger(), prefix, failure.Reason());
                 }
             }
 

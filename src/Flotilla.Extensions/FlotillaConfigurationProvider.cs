@@ -8,8 +8,8 @@ using Microsoft.Extensions.Options;
 namespace Flotilla.Extensions;
 
 /// <summary>
-/// Provides an application's configuration settings from the records under a prefix. After any change it reads all of them again. They are
-/// few, and this way the settings of one atomic batch change together. The last good settings stay in effect while the new ones can't be
+/// Provides an application's configuration settings from the records under a prefix. After any change it reads all of them again, as one
+/// snapshot, so that the settings of one atomic batch change together. The last good settings stay in effect while the new ones can't be
 /// read, or would make options invalid.
 /// </summary>
 internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvider, IDisposable
@@ -30,6 +30,7 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
     private StoredSettings? _rolledBack; // Settings that a listener has refused. They are not published again.
     private SettingsValidator? _validator;
 
+    private volatile StoredSettings _shown = StoredSettings.None.Copy(); // The published settings, and what the application has set since.
     private volatile Connection? _connection;
     private volatile string? _refusal;
     private bool _isLoaded;
@@ -52,7 +53,7 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
     {
         if (SettingsPreview.Of(this) is not { } preview)
         {
-            return base.TryGet(key, out value);
+            return PinnedSettings.Of(this, _shown).TryGet(key, out value);
         }
 
         preview.NamesRead.Add(key);
@@ -61,7 +62,10 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
 
     /// <inheritdoc/>
     public override IEnumerable<string> GetChildKeys(IEnumerable<string> earlierKeys, string? parentPath) =>
-        SettingsPreview.Of(this)?.Settings.GetChildKeys(earlierKeys, parentPath) ?? base.GetChildKeys(earlierKeys, parentPath);
+        (SettingsPreview.Of(this)?.Settings ?? PinnedSettings.Of(this, _shown)).GetChildKeys(earlierKeys, parentPath);
+
+    /// <inheritdoc/>
+    public override void Set(string key, string? value) => _shown.Set(key, value);
 
     /// <inheritdoc/>
     public override void Load()
@@ -131,7 +135,14 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
     {
         var text = ConnectionString();
         var database = FlotillaDatabase.Connect(text, _source.Token, _source.Time);
-        return new Connection(text, database, new EndlessWatch(database, _source.Prefix, _ => ReadSoon(), ReadSoon, () => Logger));
+        var snapshot = new PrefixSnapshot(database, _source.Prefix);
+        return new Connection(text, database, snapshot, new EndlessWatch(database, _source.Prefix, OnChange, ReadSoon, () => Logger));
+
+        void OnChange(FlotillaChange change)
+        {
+            snapshot.NoteChange(change.Key);
+            ReadSoon();
+        }
     }
 
     private void ReadAndStartWatch()
@@ -139,7 +150,7 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
         var connection = _connection ??= Connect();
         try
         {
-            _ = Detached.Wait(() => ReadAsync(connection));
+            Detached.Wait(() => ReadFirstAsync(connection));
         }
         catch (FlotillaException) when (_source.IsOptional)
         {
@@ -148,6 +159,18 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
 
         _isLoaded = true;
         connection.Watch.Start();
+    }
+
+    private async Task ReadFirstAsync(Connection connection)
+    {
+        // This read throws what would fail the start, before a watch runs that nobody would dispose of.
+        await ReadAsync(connection);
+
+        // A snapshot needs the watch to notice short-lived records, so the application starts with the result of a second read.
+        connection.Watch.Start();
+        await connection.Watch.Begun.WaitAsync(EndlessWatch.LongestSilence, _source.Time, _closed.Token)
+            .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await ReadAsync(connection);
     }
 
     private void ReadSoon() => _readRequests.Writer.TryWrite(true);
@@ -180,7 +203,7 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
                 if (failure.Code != loggedCode && Logger is not NullLogger)
                 {
                     loggedCode = failure.Code;
-                    LogUnread(Logger, _source.Prefix, failure.Message);
+                    LogUnread(Logger, _source.Prefix, failure.Reason());
                 }
 
                 await Task.Delay(RetryPause, _source.Time, _closed.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
@@ -201,7 +224,7 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
         try
         {
             var before = _published;
-            var after = await StoredSettings.ReadAsync(connection.Database, _source.Prefix, _closed.Token);
+            var after = StoredSettings.Of(await connection.Snapshot.ReadAsync(_closed.Token), _source.Prefix);
             var isStillRolledBack = _rolledBack?.ChangesSince(after).Count == 0;
             if (isStillRolledBack)
             {
@@ -257,7 +280,8 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
         });
         _ = TryReload();
         var records = after.ChangesSince(before).Take(5).Select(name => after.RecordOf(name) ?? before.RecordOf(name));
-        Refuse(new InvalidDataException($"The setting {string.Join(" or ", records)} can't be bound.", failure));
+        var cause = SettingsValidator.WithoutValues(failure);
+        Refuse(new InvalidDataException($"The setting {string.Join(" or ", records)} can't be bound.", cause));
     }
 
     private Exception? TryReload()
@@ -276,7 +300,7 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
     private void Publish(StoredSettings settings)
     {
         _published = settings;
-        Data = settings.Values;
+        _shown = settings.Copy();
     }
 
     private void Refuse(Exception failure)
@@ -327,7 +351,7 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
         public IConfigurationProvider Build(IConfigurationBuilder builder) => new FlotillaConfigurationProvider(this);
     }
 
-    private sealed record Connection(string Text, FlotillaDatabase Database, EndlessWatch Watch) : IDisposable
+    private sealed record Connection(string Text, FlotillaDatabase Database, PrefixSnapshot Snapshot, EndlessWatch Watch) : IDisposable
     {
         public void Dispose()
         {

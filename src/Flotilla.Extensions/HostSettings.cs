@@ -2,6 +2,7 @@ using System.Diagnostics;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
+using Microsoft.Extensions.Options;
 
 namespace Flotilla.Extensions;
 
@@ -27,6 +28,10 @@ internal static class HostSettings
             CanWaitForBuild = failure => !isBuilt && (isTestHost || failure is InvalidOperationException),
         });
 
+        // IOptionsFactory would be the one place for this, but .NET runs asynchronous validators only with its own factory.
+        ReplaceDefault(registration.Services, typeof(IOptionsSnapshot<>), typeof(OptionsManager<>), typeof(PinnedOptionsSnapshot<>));
+        ReplaceDefault(registration.Services, typeof(IOptionsMonitor<>), typeof(OptionsMonitor<>), typeof(PinnedOptionsMonitor<>));
+
         // A host has no event for the end of Build. But it reads HostOptions at that point, so this callback serves as one.
         registration.Services.PostConfigure<HostOptions>(_ =>
         {
@@ -42,6 +47,16 @@ internal static class HostSettings
 
             isBuilt = true;
         });
+    }
+
+    // An implementation that the application has chosen itself stays.
+    private static void ReplaceDefault(IServiceCollection services, Type service, Type usual, Type replacement)
+    {
+        var registered = services.AddOptions().Last(added => added.ServiceType == service && !added.IsKeyedService);
+        if (registered.ImplementationType == usual)
+        {
+            services[services.IndexOf(registered)] = new ServiceDescriptor(service, replacement, registered.Lifetime);
+        }
     }
 
     // A test host runs the program, and subscribes to this event in order to change the host before it is built.

@@ -74,13 +74,29 @@ internal sealed class RegisteredOptions(string title, Action create)
             var scope = services.CreateAsyncScope();
             try
             {
-                scope.ServiceProvider.GetRequiredService<IOptionsFactory<T>>().Create(name);
+                FactoryOf<T>(scope.ServiceProvider).Create(name);
             }
             finally
             {
                 DisposeScope(scope);
             }
         }
+    }
+
+    // The application's factory can't run asynchronous validators. It would report them as failed, whatever the settings are.
+    private static IOptionsFactory<T> FactoryOf<T>(IServiceProvider scoped)
+        where T : class
+    {
+        var validators = scoped.GetServices<IValidateOptions<T>>().ToList();
+        if (!validators.OfType<IAsyncValidateOptions<T>>().Any())
+        {
+            return scoped.GetRequiredService<IOptionsFactory<T>>();
+        }
+
+        return new OptionsFactory<T>(
+            scoped.GetServices<IConfigureOptions<T>>(),
+            scoped.GetServices<IPostConfigureOptions<T>>(),
+            validators.Select(static validator => validator is IAsyncValidateOptions<T> slow ? new Blocking<T>(slow) : validator));
     }
 
     private static List<string> NamesOf<T>(IServiceProvider services)
@@ -112,4 +128,11 @@ internal sealed class RegisteredOptions(string title, Action create)
 
     // Dispose would throw for a service that has only DisposeAsync.
     private static void DisposeScope(AsyncServiceScope scope) => scope.DisposeAsync().AsTask().GetAwaiter().GetResult();
+
+    /// <summary>Waits for an asynchronous validator.</summary>
+    private sealed class Blocking<T>(IAsyncValidateOptions<T> validator) : IValidateOptions<T>
+        where T : class
+    {
+        public ValidateOptionsResult Validate(string? name, T options) => Detached.Wait(() => validator.ValidateAsync(name, options));
+    }
 }

@@ -33,8 +33,32 @@ internal sealed class SettingsValidator(IConfigurationProvider provider, IReadOn
             var culprits = MostLikely(suspects.Count > 0 ? suspects : [.. changed], namesRead, failure).Take(MaxRecordsInMessage);
             var records = culprits.Select(name => after.RecordOf(name) ?? $"{before.RecordOf(name) ?? name} (missing)");
             throw new InvalidDataException(
-                $"The setting {string.Join(" or ", records)} makes the options {registered.Title} invalid.", failure);
+                $"The setting {string.Join(" or ", records)} makes the options {registered.Title} invalid.", WithoutValues(failure));
         }
+    }
+
+    /// <summary>
+    /// Returns a failure that may be logged. The binder and parsers quote the value that they refuse, which may be a password. The messages
+    /// of validators stay, because the application has written them for its log.
+    /// </summary>
+    public static Exception WithoutValues(Exception failure)
+    {
+        if (failure is AggregateException { InnerException: { } first })
+        {
+            return WithoutValues(first);
+        }
+
+        if (failure is OptionsValidationException)
+        {
+            return failure;
+        }
+
+        // The binder's message ends with the type that it has expected.
+        var expected = failure.Message.LastIndexOf(" to type '", StringComparison.Ordinal);
+        return new InvalidDataException(
+            failure.Source == typeof(ConfigurationBinder).Assembly.GetName().Name && expected >= 0
+                ? $"The value can't be converted{failure.Message[expected..]}"
+                : $"{failure.Source} has refused the value with {failure.GetType().Name}.");
     }
 
     /// <summary>

@@ -3,7 +3,7 @@ using Microsoft.Extensions.Configuration;
 
 namespace Flotilla.Extensions;
 
-/// <summary>The settings under a prefix, as one read has found them. Immutable.</summary>
+/// <summary>The settings under a prefix, as they were at one moment. Only a <see cref="Copy"/> is ever changed.</summary>
 internal sealed class StoredSettings : ConfigurationProvider
 {
     private readonly Dictionary<string, string> _recordKeys = new(StringComparer.OrdinalIgnoreCase);
@@ -15,15 +15,12 @@ internal sealed class StoredSettings : ConfigurationProvider
     /// <summary>No settings.</summary>
     public static StoredSettings None { get; } = new();
 
-    /// <summary>A copy of the values, by the names of their settings.</summary>
-    public Dictionary<string, string?> Values => new(Data, StringComparer.OrdinalIgnoreCase);
-
-    /// <summary>Reads all records of a prefix.</summary>
+    /// <summary>Makes settings of the records under a prefix.</summary>
     /// <exception cref="InvalidDataException">A record can't be a setting.</exception>
-    public static async Task<StoredSettings> ReadAsync(FlotillaDatabase database, string prefix, CancellationToken cancel)
+    public static StoredSettings Of(IEnumerable<FlotillaRecord> records, string prefix)
     {
         var settings = new StoredSettings();
-        await foreach (var record in database.ScanAsync(prefix, cancel))
+        foreach (var record in records)
         {
             var key = record.Key.ToString();
             var settingName = key[prefix.Length..].Replace('/', ':').TrimStart(':');
@@ -32,6 +29,9 @@ internal sealed class StoredSettings : ConfigurationProvider
 
         return settings;
     }
+
+    /// <summary>A copy of the values, which the application may change through its configuration.</summary>
+    public StoredSettings Copy() => new() { Data = new Dictionary<string, string?>(Data, StringComparer.OrdinalIgnoreCase) };
 
     /// <summary>The key of a setting's record; null if there is none.</summary>
     public string? RecordOf(string name) => _recordKeys.GetValueOrDefault(name);

@@ -44,6 +44,7 @@ public sealed class InvalidSettingsTests(SharedCluster shared) : IDisposable
 
         await SetAsync(name, value);
         await _log.Added.UntilAsync(() => _log.All.Any(static line => line.Id == 11), "the refusal is logged");
+        Assert.DoesNotContain(_log.All, line => $"{line.Text} {line.Failure}".Contains($"'{value}'", StringComparison.Ordinal));
         var health = await HealthAsync(host);
         Assert.Equal(HealthStatus.Degraded, health.Status);
         Assert.Contains(_own + name, health.Description, StringComparison.Ordinal);
@@ -82,6 +83,16 @@ public sealed class InvalidSettingsTests(SharedCluster shared) : IDisposable
         using var listening = shop.OnChange(_ => changed.Notify());
         await SetAsync("Shop/MaxItems", "20");
         await changed.UntilAsync(() => shop.CurrentValue.MaxItems == 20, "the change has arrived");
+    }
+
+    [Theory, InlineData("10", true), InlineData("13", false)]
+    public async Task An_asynchronous_validator_decides_whether_a_process_starts(string items, bool starts)
+    {
+        await PutGoodSettingsAsync();
+        await SetAsync("Till/MaxItems", items);
+        using var host = Build(static services =>
+            services.AddOptions<Till>().Validate(static (till, _) => Task.FromResult(till.MaxItems != 13), "unlucky").ValidateOnStart());
+        Assert.Equal(starts, await Record.ExceptionAsync(() => host.StartAsync()) is null);
     }
 
     [Fact]

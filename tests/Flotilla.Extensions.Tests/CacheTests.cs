@@ -1,4 +1,5 @@
 using System.Buffers;
+using System.Buffers.Binary;
 using Flotilla.Client;
 using Flotilla.Extensions.Caching;
 using Microsoft.AspNetCore.DataProtection;
@@ -37,7 +38,7 @@ public sealed class CacheTests(SharedCluster shared)
             [new(), new() { SlidingExpiration = TimeSpan.MaxValue }, new() { AbsoluteExpiration = DateTimeOffset.MaxValue }];
         foreach (var life in lives)
         {
-            foreach (var value in new[] { [], [.. SlidingHeader.Mark], new SlidingHeader(1, 2, 3).Before([4]) })
+            foreach (var value in new[] { [], [.. SlidingHeader.Mark], new SlidingHeader(1, 2).Before([4]) })
             {
                 cache.Set("a", new ReadOnlySequence<byte>(value), life);
                 var read = new ArrayBufferWriter<byte>();
@@ -62,53 +63,55 @@ public sealed class CacheTests(SharedCluster shared)
         await shared.UntilAsync(_own, static records => records is [], "all entries have expired");
     }
 
-    [Fact]
-    public async Task Reads_write_a_sliding_entry_only_after_a_quarter_of_its_window()
+    [Theory, InlineData(false), InlineData(true)]
+    public async Task A_sliding_entry_lives_one_window_after_its_last_use(bool isRefresh)
     {
-        var clock = new ManualClock();
-        await using var app = shared.App(flotilla => flotilla.WithDistributedCache(_own).Services.AddSingleton<TimeProvider>(clock));
+        var header = new SlidingHeader((long)Hour.TotalMilliseconds, long.MaxValue);
+        await using var app = shared.App(flotilla => flotilla.WithDistributedCache(_own));
         var cache = app.GetRequiredService<IDistributedCache>();
         await cache.SetAsync("a", [1], new() { SlidingExpiration = Hour });
-        var first = (await shared.Database.Client.ListAsync(((FlotillaBytes)_own).Memory, 1)).Document!.Items[0];
-        Assert.InRange(first.ExpiresAtMs!.Value - clock.GetUtcNow().ToUnixTimeMilliseconds(), 74 * 60_000, 77 * 60_000);
+        await ExpiresInAnHourAsync();
 
-        clock.Advance(TimeSpan.FromMinutes(15));
-        await cache.GetAsync("a");
-        await cache.RefreshAsync("a");
-        Assert.Equal(first.Version, await VersionAsync());
-        clock.Advance(TimeSpan.FromSeconds(1));
-        Assert.Equal([1], await cache.GetAsync("a"));
-        await shared.UntilAsync(_own, records => $"{records.Single().Version}" != first.Version, "the read has extended the entry");
-        var second = await VersionAsync();
-        clock.Advance(Hour);
-        await Eventually.IsTrueAsync(
-            async () =>
-            {
-                await cache.RefreshAsync("a"); // It does nothing until the write of the read has its answer.
-                return await VersionAsync() != second;
-            },
-            "a refresh has extended the entry");
-        Assert.Equal([1], await cache.GetAsync("a"));
+        // Release 1.10.0 has stored the time of the write, and a time to live of a window and a quarter.
+        var earlier = header.Before([1]);
+        BinaryPrimitives.WriteInt64LittleEndian(earlier.AsSpan(20), DateTimeOffset.UtcNow.ToUnixTimeMilliseconds());
+        var version = await shared.Database.PutAsync(_own + "a", earlier, 1.25 * Hour);
+        if (isRefresh)
+        {
+            await cache.RefreshAsync("a");
+        }
+        else
+        {
+            Assert.Equal([1], await cache.GetAsync("a"));
+            await shared.UntilAsync(_own, records => records.Single().Version != version, "the read has extended the entry");
+        }
 
-        async Task<string> VersionAsync() => (await shared.Database.GetAsync(_own + "a"))!.Version.ToString();
+        await ExpiresInAnHourAsync();
+
+        async Task ExpiresInAnHourAsync()
+        {
+            var record = (await shared.Database.GetAsync(_own + "a"))!;
+            Assert.InRange(record.ExpiresAt!.Value - DateTimeOffset.UtcNow, 0.95 * Hour, Hour + TimeSpan.FromSeconds(2));
+            Assert.Equal([.. header.Before([])[..20], .. new byte[8], 1], record.Value.ToArray());
+        }
     }
 
     [Fact]
-    public void A_sliding_entry_lives_a_window_after_each_read_and_never_past_its_end()
+    public async Task Reads_that_follow_closely_share_one_extension()
     {
-        var random = new Random(30);
-        for (var run = 0; run < 1000; run++)
-        {
-            var header = new SlidingHeader(random.Next(1, 1000), random.Next(1, 10_000), 0);
-            for (var now = 0L; now < header.WrittenAtMs + header.LifeMs; now += random.NextInt64(1, header.WindowMs + 1))
-            {
-                header = header.IsDue(now) ? header with { WrittenAtMs = now } : header;
-                Assert.InRange(header.WrittenAtMs + header.LifeMs, Math.Min(now + header.WindowMs, header.EndsAtMs), header.EndsAtMs);
-            }
-        }
-
-        Assert.True(new SlidingHeader(100, long.MaxValue, 5000).IsDue(1000), "the writer's clock was far ahead");
+        await using var app = shared.App(flotilla => flotilla.WithDistributedCache(_own), time: new ManualClock());
+        var cache = app.GetRequiredService<IDistributedCache>();
+        await cache.SetAsync("a", [1], new() { SlidingExpiration = Hour });
+        await cache.RefreshAsync("a");
+        var extended = await shared.Database.GetAsync(_own + "a");
+        await cache.GetAsync("a");
+        await cache.RefreshAsync("a");
+        Assert.Equal(extended, await shared.Database.GetAsync(_own + "a"));
     }
+
+    [Theory, InlineData(0, 100), InlineData(950, 50)]
+    public void A_sliding_entry_never_lives_past_its_end(long nowMs, long lifeMs) =>
+        Assert.Equal(lifeMs, new SlidingHeader(WindowMs: 100, EndsAtMs: 1000).LifeMs(nowMs));
 
     [Fact]
     public void One_process_reads_what_another_has_protected()

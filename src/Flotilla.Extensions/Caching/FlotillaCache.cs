@@ -13,8 +13,8 @@ internal sealed partial class FlotillaCache(IFlotillaDatabase database, string p
     /// <summary>Nodes refuse a time to live of more than a century.</summary>
     private const long LongestLifeMs = 3_153_600_000_000;
 
-    // The keys whose sliding expiration is being extended now. Adding a key claims that work, so that only one caller does it.
-    private readonly ConcurrentDictionary<string, bool> _keysBeingExtended = new(StringComparer.Ordinal);
+    // The extensions of sliding expiries that are running or have just ended. Further reads of their keys share them.
+    private readonly ConcurrentDictionary<string, Task> _extensions = new(StringComparer.Ordinal);
     private readonly LogThrottle _throttle = new(database.Clock());
 
     /// <summary>Counts hits and misses; null for the shared level of a hybrid cache, which counts them itself.</summary>
@@ -49,7 +49,7 @@ internal sealed partial class FlotillaCache(IFlotillaDatabase database, string p
     public async Task RefreshAsync(string key, CancellationToken token = default)
     {
         var record = await database.GetAsync(KeyOf(key), token);
-        if (record is not null && SlidingHeader.Of(record.Value.Memory.Span) is { } header && TryClaimExtension(key, header))
+        if (record is not null && SlidingHeader.Of(record.Value.Memory.Span) is { } header)
         {
             await ExtendAsync(key, record, header).WaitAsync(token);
         }
@@ -83,9 +83,6 @@ internal sealed partial class FlotillaCache(IFlotillaDatabase database, string p
 
     private string KeyOf(string key) => prefix + (key ?? throw new ArgumentNullException(nameof(key)));
 
-    // True if the entry's sliding expiration must be extended now, and no other caller in this process is already doing that.
-    private bool TryClaimExtension(string key, SlidingHeader header) => header.IsDue(NowMs) && _keysBeingExtended.TryAdd(key, true);
-
     private async ValueTask<FlotillaBytes?> ReadAsync(string key, CancellationToken cancel)
     {
         var record = await database.GetAsync(KeyOf(key), cancel);
@@ -101,11 +98,7 @@ internal sealed partial class FlotillaCache(IFlotillaDatabase database, string p
         }
 
         // The reader does not wait for the extension, because a node whose memory is full refuses writes but still serves reads.
-        if (TryClaimExtension(key, header))
-        {
-            Detached.Start(() => ExtendAsync(key, record, header));
-        }
-
+        _ = ExtendAsync(key, record, header);
         return new FlotillaBytes(record.Value.Memory[SlidingHeader.Size..]);
     }
 
@@ -117,8 +110,9 @@ internal sealed partial class FlotillaCache(IFlotillaDatabase database, string p
             ? nowMs + (long)Math.Ceiling(life.TotalMilliseconds)
             : options.AbsoluteExpiration?.ToUnixTimeMilliseconds() ?? long.MaxValue;
         var windowMs = (long)Math.Ceiling(options.SlidingExpiration?.TotalMilliseconds ?? 0);
-        var header = new SlidingHeader(windowMs, endsAtMs, WrittenAtMs: nowMs);
-        if (header.LifeMs <= 0)
+        var header = new SlidingHeader(windowMs, endsAtMs);
+        var lifeMs = header.LifeMs(nowMs);
+        if (lifeMs <= 0)
         {
             await RemoveAsync(key, cancel);
             return;
@@ -127,28 +121,54 @@ internal sealed partial class FlotillaCache(IFlotillaDatabase database, string p
         // A value that happens to begin like a header also gets one, so that a reader does not mistake it.
         var needsHeader = header.WindowMs > 0 || value.Memory.Span.StartsWith(SlidingHeader.Mark);
         var stored = needsHeader ? header.Before(value.Memory.Span) : value;
-        await database.PutAsync(KeyOf(key), stored, Life(header.LifeMs), cancel);
+        await database.PutAsync(KeyOf(key), stored, Life(lifeMs), cancel);
     }
 
-    /// <summary>Extends the record's time to live, unless the record has been changed or deleted since it was read.</summary>
-    private async Task ExtendAsync(string key, FlotillaRecord record, SlidingHeader header)
+    /// <summary>Restarts the sliding expiry of an entry in the background. The task ends when that is stored, and never fails.</summary>
+    private Task ExtendAsync(string key, FlotillaRecord record, SlidingHeader header)
+    {
+        if (header.WindowMs == 0)
+        {
+            return Task.CompletedTask;
+        }
+
+        var stored = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+        var extension = _extensions.GetOrAdd(key, stored.Task);
+        if (extension == stored.Task)
+        {
+            Detached.Start(async () =>
+            {
+                var shared = Task.Delay(header.Precision, database.Clock());
+                if (await TryExtendAsync(record, header))
+                {
+                    stored.SetResult();
+                    await shared;
+                }
+
+                _extensions.TryRemove(key, out _);
+                stored.TrySetResult();
+            });
+        }
+
+        return extension;
+    }
+
+    /// <summary>Writes the record with a new time to live, unless it has been changed or deleted since it was read.</summary>
+    private async Task<bool> TryExtendAsync(FlotillaRecord record, SlidingHeader header)
     {
         try
         {
-            header = header with { WrittenAtMs = NowMs };
             var stored = header.Before(record.Value.Memory.Span[SlidingHeader.Size..]);
-            await database.TryPutAsync(record.Key, stored, record.Version, Life(Math.Max(1, header.LifeMs)));
+            return await database.TryPutAsync(record.Key, stored, record.Version, Life(Math.Max(1, header.LifeMs(NowMs)))) is not null;
         }
         catch (Exception failure)
         {
             if (_throttle.Admits(failure))
             {
-                LogNotExtended(logger, failure.Message);
+                LogNotExtended(logger, failure.Reason());
             }
-        }
-        finally
-        {
-            _keysBeingExtended.TryRemove(key, out _);
+
+            return false;
         }
     }
 

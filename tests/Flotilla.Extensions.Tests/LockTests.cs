@@ -115,6 +115,22 @@ public sealed class LockTests(SharedCluster shared)
     }
 
     [Fact]
+    public async Task The_fences_of_crashed_holders_are_deleted_and_those_of_living_ones_stay()
+    {
+        using FlotillaLocks first = Locks(), second = Locks();
+        await using var living = await first.AcquireAsync("living");
+        string[] fences = ["{a}a/fence-of-lock", "{b}b/fence-of-seat-12", "{c}c/fence-of-writer"];
+        await shared.Database.CommitAsync(fences.Aggregate(new AtomicBatch(), (batch, fence) => batch.Put(_own + fence, "crashed")));
+        await (await second.AcquireAsync("another")).DisposeAsync();
+        await shared.UntilAsync(_own, static records => records.Count == 2, "only the living holder has records");
+        Assert.True(await WritesAsync(living, "{living}x"));
+
+        await shared.Database.PutAsync(_own + fences[0], "crashed later");
+        await _clock.PassAsync(TimeSpan.FromMinutes(10));
+        await shared.UntilAsync(_own + fences[0], static records => records is [], "the next sweep has deleted it");
+    }
+
+    [Fact]
     public async Task An_application_that_stops_frees_its_locks()
     {
         var app = shared.App(flotilla => flotilla.WithLocks(new FlotillaLockOptions { Prefix = _own, Lease = Lease }));

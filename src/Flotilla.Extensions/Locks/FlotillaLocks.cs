@@ -20,6 +20,7 @@ public sealed partial class FlotillaLocks
 
     private readonly LockStore _store;
     private readonly Waiters _waiters;
+    private readonly FenceSweeper _sweeper;
 
     /// <summary>
     /// Creates a lock provider that stores its locks in the specified database. Null options select the defaults, and a null logger
@@ -38,6 +39,7 @@ public sealed partial class FlotillaLocks
         ArgumentNullException.ThrowIfNull(database);
         _store = new LockStore(database, options.Prefix, options.Lease, time, logger ?? NullLogger<FlotillaLocks>.Instance);
         _waiters = new Waiters(_store with { TicketLife = ticketLife ?? _store.TicketLife });
+        _sweeper = new FenceSweeper(_store);
     }
 
     internal EndlessWatch Watch => _waiters.Watch;
@@ -93,7 +95,7 @@ public sealed partial class FlotillaLocks
             {
                 if (throttle.Admits(failure))
                 {
-                    LogNoElection(_store.Logger, name, failure.Message);
+                    LogNoElection(_store.Logger, failure.Reason());
                 }
 
                 await Task.Delay(RetryPause, _store.Time, cancel);
@@ -124,6 +126,7 @@ public sealed partial class FlotillaLocks
     /// </summary>
     public void Dispose()
     {
+        _sweeper.Dispose();
         _waiters.Dispose();
         if (ReleasesOnDispose)
         {
@@ -179,6 +182,7 @@ public sealed partial class FlotillaLocks
     private async Task<FlotillaLockHandle?> WaitAndTakeAsync(
         string folder, Claim claim, Func<Task<FlotillaLockHandle?>> take, TimeSpan timeout, CancellationToken cancel)
     {
+        _sweeper.Start();
         FlotillaLockHandle? handle = null;
         await _waiters.UntilAsync(folder, claim, AttemptAsync, timeout, cancel);
         return handle;
@@ -239,6 +243,6 @@ public sealed partial class FlotillaLocks
         }
     }
 
-    [LoggerMessage(32, LogLevel.Warning, "This process can't take part in the election {Name}, and tries again: {Reason}")]
-    private static partial void LogNoElection(ILogger logger, string name, string reason);
+    [LoggerMessage(32, LogLevel.Warning, "This process can't take part in an election, and tries again: {Reason}")]
+    private static partial void LogNoElection(ILogger logger, string reason);
 }

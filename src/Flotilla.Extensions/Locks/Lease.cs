@@ -87,7 +87,8 @@ internal sealed partial class Lease : IAsyncDisposable
         {
             if (_store.Throttle.Admits(nameof(LogNotReleased)))
             {
-                LogNotReleased(_store.Logger, _keys.Lease, failure.Message);
+                LogNotReleased(_store.Logger, failure.Reason());
+                LogKey(_store.Logger, _keys.Lease);
             }
         }
     }
@@ -151,7 +152,8 @@ internal sealed partial class Lease : IAsyncDisposable
         }
         catch (Exception failure)
         {
-            LogNotRenewed(_store.Logger, _keys.Lease, failure.Message); // Not rethrown, because this thread renews other leases too.
+            LogNotRenewed(_store.Logger, failure.Reason()); // Not rethrown, because this thread renews other leases too.
+            LogKey(_store.Logger, _keys.Lease);
             return false;
         }
     }
@@ -183,7 +185,8 @@ internal sealed partial class Lease : IAsyncDisposable
                 await Task.Delay(pause, _store.Time, ended.Token);
                 if (!handle.IsAlive)
                 {
-                    LogForgotten(_store.Logger, _keys.Lease);
+                    LogForgotten(_store.Logger);
+                    LogKey(_store.Logger, _keys.Lease);
                     await AbandonAsync();
                 }
                 else if (!Lost.IsCancellationRequested)
@@ -205,7 +208,7 @@ internal sealed partial class Lease : IAsyncDisposable
             {
                 if (failure is not OperationCanceledException)
                 {
-                    reason = failure.Message;
+                    reason = failure.Reason();
                 }
             }
         }
@@ -220,7 +223,8 @@ internal sealed partial class Lease : IAsyncDisposable
         Losses.Add(1);
         if (_store.Throttle.Admits(nameof(LogLost)))
         {
-            LogLost(_store.Logger, _keys.Lease, reason);
+            LogLost(_store.Logger, reason);
+            LogKey(_store.Logger, _keys.Lease);
         }
 
         await _lost.CancelAsync().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
@@ -241,15 +245,19 @@ internal sealed partial class Lease : IAsyncDisposable
         return lease is not null && lease.Value == _holder ? lease.Version : RecordVersion.None;
     }
 
-    [LoggerMessage(30, LogLevel.Warning, "The lock {Key} is lost: {Reason}. If this repeats, choose a longer lease.")]
-    private static partial void LogLost(ILogger logger, string key, string reason);
+    [LoggerMessage(30, LogLevel.Warning, "A lock is lost: {Reason}. If this repeats, choose a longer lease.")]
+    private static partial void LogLost(ILogger logger, string reason);
 
-    [LoggerMessage(31, LogLevel.Warning, "The lock {Key} was not released. It becomes free when its lease expires: {Reason}")]
-    private static partial void LogNotReleased(ILogger logger, string key, string reason);
+    [LoggerMessage(31, LogLevel.Warning, "A lock was not released. It becomes free when its lease expires: {Reason}")]
+    private static partial void LogNotReleased(ILogger logger, string reason);
 
-    [LoggerMessage(33, LogLevel.Warning, "The lock {Key} was released: its handle was garbage collected. Keep the handle until Dispose.")]
-    private static partial void LogForgotten(ILogger logger, string key);
+    [LoggerMessage(33, LogLevel.Warning, "A lock was released: its handle was garbage collected. Keep the handle until Dispose.")]
+    private static partial void LogForgotten(ILogger logger);
 
-    [LoggerMessage(34, LogLevel.Warning, "The lock {Key} was not renewed: {Reason}")]
-    private static partial void LogNotRenewed(ILogger logger, string key, string reason);
+    [LoggerMessage(34, LogLevel.Warning, "A lock was not renewed: {Reason}")]
+    private static partial void LogNotRenewed(ILogger logger, string reason);
+
+    // The name of a lock often holds the ID of a user or an order, so it stays out of the warnings.
+    [LoggerMessage(35, LogLevel.Debug, "The last warning was about the lock {Key}.")]
+    private static partial void LogKey(ILogger logger, string key);
 }

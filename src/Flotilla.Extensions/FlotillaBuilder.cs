@@ -126,7 +126,7 @@ public sealed class FlotillaBuilder
         var setup = SetUp(fusion, prefix, isHybrid: true);
         Services.AddSingleton<HybridCache>(provider => new FlotillaHybridCache(
             provider.GetRequiredService<IFusionCache>(),
-            setup.Serializer!,
+            setup,
             HybridSettings.Of(provider),
             new CacheMetrics(Prefix + prefix),
             Logger<HybridCache>(provider)));
@@ -257,7 +257,12 @@ public sealed class FlotillaBuilder
     private FusionSetup SetUp(IFusionCacheBuilder fusion, string prefix, bool isHybrid)
     {
         var setup = new FusionSetup(fusion, isHybrid);
-        fusion.WithOptions((provider, options) => _registration.Watches.Enqueue(setup.Apply(provider, options, Prefix + prefix)));
+        fusion.WithOptions((provider, options) =>
+        {
+            var backplane = setup.Apply(provider, options, Prefix + prefix);
+            _registration.Watches.Enqueue(backplane.Watch);
+            _registration.Flushes.Enqueue(backplane.Outage.FlushAsync);
+        });
         Services.ConfigureOpenTelemetryMeterProvider(static metrics => metrics.AddMeter(FusionCacheDiagnostics.MeterName));
         UsesPrefix(prefix).NeedsOrder("the hybrid cache");
         return setup;

@@ -6,7 +6,9 @@ using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Extensions;
 
-/// <summary>The hosted service that checks the connection and the live settings when the application starts.</summary>
+/// <summary>
+/// The hosted service that checks the connection and the live settings when the application starts, and flushes the caches when it stops.
+/// </summary>
 internal sealed class FlotillaStart(IServiceProvider services, Registration registration) : IHostedLifecycleService
 {
     /// <summary>Validates the live settings before any other service starts.</summary>
@@ -50,6 +52,7 @@ internal sealed class FlotillaStart(IServiceProvider services, Registration regi
     /// <inheritdoc/>
     public Task StopAsync(CancellationToken cancellationToken) => Task.CompletedTask;
 
-    /// <inheritdoc/>
-    public Task StoppedAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+    /// <summary>Sends the queued writes of the caches, now that no request or other service can add to them.</summary>
+    public Task StoppedAsync(CancellationToken cancellationToken) =>
+        Task.WhenAll(registration.Flushes.Select(flush => flush(cancellationToken)));
 }

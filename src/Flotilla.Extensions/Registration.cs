@@ -31,6 +31,9 @@ internal sealed class Registration(string connection, IServiceCollection service
     /// <summary>The prefixes that the application must be able to read.</summary>
     public ConcurrentQueue<string> Prefixes { get; } = [];
 
+    /// <summary>Each function sends the writes that a cache has queued. They run when the application has stopped.</summary>
+    public ConcurrentQueue<Func<CancellationToken, Task>> Flushes { get; } = [];
+
     /// <summary>The watches that exist so far.</summary>
     public ConcurrentQueue<EndlessWatch> Watches { get; } = [];
 

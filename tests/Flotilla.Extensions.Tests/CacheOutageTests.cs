@@ -37,8 +37,17 @@ public sealed class CacheOutageTests : IDisposable
 
     private IFusionCache Other => _other.GetRequiredService<IFusionCache>();
 
-    public void Dispose() =>
-        Array.ForEach<IDisposable>([_isolated, _other, _balancer, _memory, _log], static part => part.Dispose());
+    public void Dispose()
+    {
+        // A cache that is still partitioned waits for the client's timeout, to send its pending writes.
+        var disposing = Task.Run(_isolated.Dispose);
+        while (!disposing.Wait(millisecondsTimeout: 20))
+        {
+            _clock.Advance(TimeSpan.FromHours(1));
+        }
+
+        Array.ForEach<IDisposable>([_other, _balancer, _memory, _log], static part => part.Dispose());
+    }
 
     [Fact]
     public async Task After_a_second_of_silence_no_read_waits_and_fail_safe_has_the_last_value()

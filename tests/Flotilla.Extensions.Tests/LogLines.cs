@@ -3,8 +3,8 @@ using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Extensions.Tests;
 
-/// <summary>Keeps the warnings and errors of an application. Thread-safe.</summary>
-internal sealed class LogLines : ILoggerProvider, ILogger
+/// <summary>Keeps what an application logs at a level or above. Thread-safe.</summary>
+internal sealed class LogLines(LogLevel level = LogLevel.Warning) : ILoggerProvider, ILogger
 {
     public ConcurrentQueue<(int Id, string Text, Exception? Failure)> All { get; } = [];
 
@@ -15,7 +15,7 @@ internal sealed class LogLines : ILoggerProvider, ILogger
     public IDisposable? BeginScope<TState>(TState state)
         where TState : notnull => null;
 
-    public bool IsEnabled(LogLevel logLevel) => logLevel >= LogLevel.Warning;
+    public bool IsEnabled(LogLevel logLevel) => logLevel >= level;
 
     public void Log<TState>(
         LogLevel logLevel, EventId eventId, TState state, Exception? exception, Func<TState, Exception?, string> formatter)

@@ -13,6 +13,9 @@ internal sealed class OwnDatabase(IFlotillaDatabase real) : IFlotillaDatabase
     /// <summary>Takes "get KEY", "put KEY" or "delete KEY", and returns the code with which that fails, or null.</summary>
     public Func<string, string?> Refusal { get; set; } = static _ => null;
 
+    /// <summary>The outcome of the calls that <see cref="Refusal"/> refuses.</summary>
+    public CallOutcome Outcome { get; set; } = CallOutcome.Unavailable;
+
     /// <summary>Batches take effect, and then lose their answers.</summary>
     public bool LosesCommits { get; init; }
 
@@ -57,5 +60,5 @@ internal sealed class OwnDatabase(IFlotillaDatabase real) : IFlotillaDatabase
         real.WatchAsync(prefix, options, cancel);
 
     private IFlotillaDatabase Requested(string what, FlotillaBytes key) =>
-        Refusal($"{what} {key}") is { } code ? throw new FlotillaException(CallOutcome.Unavailable, code, code) : real;
+        Refusal($"{what} {key}") is { } code ? throw new FlotillaException(Outcome, code, code) : real;
 }

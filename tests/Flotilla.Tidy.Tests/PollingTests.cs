@@ -16,6 +16,7 @@ public sealed partial class PollingTests
         "Extensions.Tests/Queues/QueueQuotaTests.cs",
 
         // Libraries with their own threads and clocks: the caches, RocksDB and the garbage collector.
+        "Extensions.Tests/CacheInvalidationTests.cs",
         "Extensions.Tests/CacheOutageTests.cs",
         "Extensions.Tests/CacheTests.cs",
         "Extensions.Tests/Contracts/",

@@ -61,7 +61,7 @@ internal sealed partial class CircuitBreaker(IFlotillaDatabase database, string 
         }
         catch (FlotillaException failure) when (failure.Outcome != CallOutcome.Failed)
         {
-            Open(circuit, key, failure.Message);
+            Open(circuit, key, failure.Reason());
             throw;
         }
     }

@@ -213,6 +213,107 @@ public abstract class HybridCacheContract : Contract<HybridCache>
             await cache.GetOrCreateAsync(key, static _ => ValueTask.FromResult(2), cancellationToken: new CancellationToken(true)));
     }
 
+    [Fact]
+    public async Task A_factory_sees_the_options_of_its_call_and_chooses_the_expiry()
+    {
+        var before = DateTimeOffset.UtcNow;
+        await Process().GetOrCreateAsync("a", MakeAsync, new() { Expiration = Hour, LocalSize = 7 });
+        Assert.InRange(await ExpiryAsync("a") - (2 * Hour), before.AddSeconds(-2), DateTimeOffset.UtcNow.AddSeconds(2));
+
+        static ValueTask<int> MakeAsync(HybridCacheEntryContext context, CancellationToken cancel)
+        {
+            Assert.Equal((Hour, 7, null), (context.Expiration, context.LocalSize, context.Flags));
+            context.Expiration = 2 * Hour;
+            return new(1);
+        }
+    }
+
+    [Theory]
+    [InlineData(None, DisableDistributedCacheWrite, 1, 0)]
+    [InlineData(None, DisableLocalCacheWrite, 0, 1)]
+    [InlineData(None, DisableLocalCache | DisableDistributedCache, 0, 0)]
+    [InlineData(DisableLocalCacheWrite | DisableDistributedCacheWrite, None, 1, 1)]
+    public async Task A_factory_chooses_where_its_value_is_stored(
+        HybridCacheEntryFlags given, HybridCacheEntryFlags chosen, int local, int stored)
+    {
+        var cache = Process();
+        await cache.GetOrCreateAsync("a", MakeAsync, new() { Flags = given });
+        Assert.Equal((local, stored), (await ReadAsync<int>(cache, "a", DisableDistributedCache), await ReadAsync<int>(Process(), "a")));
+
+        ValueTask<int> MakeAsync(HybridCacheEntryContext context, CancellationToken cancel)
+        {
+            context.Flags = chosen;
+            return new(1);
+        }
+    }
+
+    [Fact]
+    public async Task Each_overload_keeps_a_local_copy_of_what_another_process_has_stored()
+    {
+        var (writer, reader) = (Process(), Process());
+        Func<CancellationToken, ValueTask<int>> plain = static _ => new(0);
+        Func<HybridCacheEntryContext, CancellationToken, ValueTask<int>> withContext = static (_, _) => new(0);
+        Func<string, ValueTask<int>>[] overloads =
+        [
+            key => reader.GetOrCreateAsync(key, plain),
+            key => reader.GetOrCreateAsync(key.AsSpan(), plain),
+            key => reader.GetOrCreateAsync($"{key}", plain),
+            key => reader.GetOrCreateAsync(key, withContext),
+            key => reader.GetOrCreateAsync(key.AsSpan(), withContext),
+            key => reader.GetOrCreateAsync($"{key}", withContext),
+        ];
+        foreach (var (index, overload) in overloads.Index())
+        {
+            await writer.SetAsync($"{index}", 1);
+
+            // A notification of the write may still arrive after the read, and then ends Flotilla's copy.
+            await Eventually.IsTrueAsync(
+                async () => await overload($"{index}") == 1 && await ReadAsync<int>(reader, $"{index}", DisableDistributedCache) == 1,
+                $"overload {index} has kept a copy");
+        }
+    }
+
+    [Fact]
+    public async Task Callers_share_a_factory_with_a_context()
+    {
+        var (cache, calls, result) = (Process(), 0, new TaskCompletionSource<int>());
+        var callers = Enumerable.Range(0, 5).Select(_ => cache.GetOrCreateAsync("a", MakeAsync).AsTask()).ToList();
+        result.SetResult(7);
+        Assert.All(await Task.WhenAll(callers), static value => Assert.Equal(8, value));
+
+        async ValueTask<int> MakeAsync(HybridCacheEntryContext context, CancellationToken cancel) =>
+            Interlocked.Increment(ref calls) + await result.Task;
+    }
+
+    [Fact]
+    public async Task Several_keys_and_tags_are_removed_and_a_negative_size_is_refused()
+    {
+        var cache = Process();
+        string[] keys = ["a", "b", "c", "d"];
+        await Task.WhenAll(keys.Select(key => cache.SetAsync(key, 1, tags: [key]).AsTask()));
+        await cache.RemoveAsync(["a", "b", new string('k', 5000)]);
+        await cache.RemoveByTagAsync(["c", null!, "d"]);
+        await Assert.AllAsync(keys, async key => Assert.Equal(0, await ReadAsync<int>(cache, key)));
+        await Assert.ThrowsAsync<ArgumentException>(async () => await cache.SetAsync("a", 1, new() { LocalSize = -1 }));
+    }
+
+    [Fact]
+    public async Task Keys_that_are_not_valid_Unicode_do_not_meet()
+    {
+        await Process().SetAsync("a\uD800", 1);
+        Assert.Equal(0, await ReadAsync<int>(Process(), "a\uD801"));
+    }
+
+    [Fact]
+    public async Task Tuples_and_fields_reach_another_process()
+    {
+        var (writer, reader) = (Process(), Process());
+        await writer.SetAsync("list", new List<(int, string)> { (7, "seven") });
+        await writer.SetAsync("member", new Holder((7, "seven")));
+        Assert.Equal([(7, "seven")], await ReadAsync<List<(int, string)>>(reader, "list"));
+        Assert.Equal(new Holder((7, "seven")), await ReadAsync<Holder>(reader, "member"));
+    }
+
     protected abstract Task<DateTimeOffset> ExpiryAsync(string key);
 
     protected abstract Task StoreAsync(string key, byte[] bytes);
@@ -263,6 +364,8 @@ public abstract class HybridCacheContract : Contract<HybridCache>
             return new(result.Task);
         }
     }
+
+    private sealed record Holder((int, string) Pair);
 
     [ImmutableObject(true)]
     private sealed record Frozen(int Number);

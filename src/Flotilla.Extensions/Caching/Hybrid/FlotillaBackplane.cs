@@ -72,6 +72,9 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
     /// <summary>Set before the cache exists.</summary>
     public Outage Outage { get; set; } = null!;
 
+    /// <summary>Takes the key of each entry that another process has written or removed. Set before the cache exists.</summary>
+    public Action<string> ChangedElsewhere { get; set; } = null!;
+
     /// <summary>Cancelled when the cache is disposed of.</summary>
     public CancellationToken Closed => _closed.Token;
 
@@ -165,6 +168,8 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
     /// <inheritdoc/>
     public void Dispose()
     {
+        // An application without a host has no other shutdown, and one with a host may use the cache after it has stopped.
+        Outage.Flush();
         _closed.Cancel();
         Watch.Dispose();
         Copies.Dispose();
@@ -218,6 +223,7 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
             _deletions.NoteWrite(key);
             if (isOutdated)
             {
+                ChangedElsewhere(key);
                 Drop(key);
             }
 
@@ -237,12 +243,14 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
         if (recordKey.StartsWith(_newsPrefix, StringComparison.Ordinal))
         {
             var key = recordKey[_newsPrefix.Length..];
+            ChangedElsewhere(key);
             _deletions.NoteDeletion(key);
             Expire(key);
         }
         else if (recordKey.StartsWith(_removedPrefix, StringComparison.Ordinal))
         {
             var key = recordKey[_removedPrefix.Length..];
+            ChangedElsewhere(key);
             _deletions.NoteReason(key);
             Drop(key);
         }

@@ -1,3 +1,4 @@
+using System.Text;
 using Flotilla.Client;
 using Microsoft.Extensions.Caching.Memory;
 using Microsoft.Extensions.DependencyInjection;
@@ -13,12 +14,25 @@ namespace Flotilla.Extensions.Caching.Hybrid;
 internal sealed class FusionSetup(IFusionCacheBuilder fusion, bool isHybrid)
 {
     private const int DefaultPendingKeys = 100_000;
+    private const int MaxRecordKeyBytes = 4096;
+
+    /// <summary>How long the invalidation of a tag is remembered, as in Microsoft's <c>HybridCache</c>.</summary>
+    private static readonly TimeSpan TagLife = TimeSpan.FromDays(1000);
 
     /// <summary>Set once the cache is built.</summary>
     public EntrySerializer? Serializer { get; private set; }
 
-    /// <summary>Sets the builder's serializer, caches and backplane. Returns the watch of the cache's records.</summary>
-    public EndlessWatch Apply(IServiceProvider services, FusionCacheOptions options, string prefix)
+    /// <summary>The options of the entries that hold the invalidations of tags. Set once the cache is built.</summary>
+    public FusionCacheEntryOptions? TagOptions { get; private set; }
+
+    /// <summary>The length in UTF-8 of the longest key that the cache can store and invalidate. Set once the cache is built.</summary>
+    public int MaxKeyBytes { get; private set; }
+
+    /// <summary>The running fills of <c>HybridCache</c>, which the backplane tells of the changes of other processes.</summary>
+    public SharedFills Fills { get; } = new();
+
+    /// <summary>Sets the builder's serializer, caches, backplane and logger. Returns the backplane.</summary>
+    public FlotillaBackplane Apply(IServiceProvider services, FusionCacheOptions options, string prefix)
     {
         // The application must not have chosen a distributed cache or a backplane, in any of the ways that FusionCache offers.
         var hasOtherCache = fusion.DistributedCache is not null || fusion.DistributedCacheFactory is not null
@@ -53,8 +67,24 @@ internal sealed class FusionSetup(IFusionCacheBuilder fusion, bool isHybrid)
             MinDuration = options.DistributedCacheCircuitBreakerDuration,
             OwnTimeout = () => options.DefaultEntryOptions.DistributedCacheHardTimeout,
         };
-        var outage = new Outage(breaker, backplane, pending, options, logger);
+        var outage = new Outage(breaker, backplane, pending, options, logger)
+        {
+            FlushTimeout = ((database as FlotillaDatabase)?.Client.Options ?? new() { Endpoints = [] }).Timeout,
+        };
         backplane.Outage = outage;
+        backplane.ChangedElsewhere = OutdateFills;
+        var keyPrefix = fusion.UseCacheKeyPrefix ? fusion.CacheKeyPrefix : options.CacheKeyPrefix;
+        MaxKeyBytes = MaxRecordKeyBytes - Encoding.UTF8.GetByteCount($"{prefix}removed/{keyPrefix}:");
+
+        // FusionCache forgets the invalidation of a tag after 10 days, which would bring back the entries that live longer.
+        TagOptions = options.TagsDefaultEntryOptions;
+        TagOptions.DistributedCacheFailSafeMaxDuration ??= TagOptions.FailSafeMaxDuration > TagLife ? null : TagLife;
+
+        // A logger that the application has given to this cache gets FusionCache's messages as they are.
+        if (fusion is { UseRegisteredLogger: true, LoggerServiceKey: null })
+        {
+            fusion.WithLogger(new FusionLogger(services.GetRequiredService<ILogger<FusionCache>>()));
+        }
 
         // The breaker and the pending writes replace FusionCache's circuit breaker and auto-recovery, so those are switched off.
         options.EnableAutoRecovery = false;
@@ -75,7 +105,15 @@ internal sealed class FusionSetup(IFusionCacheBuilder fusion, bool isHybrid)
             .WithDistributedCache(new SharedEntries(records, backplane, outage))
             .WithBackplane(backplane)
             .WithPostSetup((_, cache) => backplane.Tags = new FusionTags(cache, options));
-        return backplane.Watch;
+        return backplane;
+
+        void OutdateFills(string key)
+        {
+            if (key.StartsWith(options.CacheKeyPrefix ?? "", StringComparison.Ordinal))
+            {
+                _ = Fills.OutdateAsync(key[(options.CacheKeyPrefix?.Length ?? 0)..]);
+            }
+        }
 
         static LogLevel Quiet(LogLevel level) => level == LogLevel.Warning ? LogLevel.Debug : level;
 

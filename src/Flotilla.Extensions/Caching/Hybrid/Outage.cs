@@ -12,7 +12,17 @@ namespace Flotilla.Extensions.Caching.Hybrid;
 internal sealed partial class Outage(
     CircuitBreaker breaker, FlotillaBackplane backplane, PendingWrites pending, FusionCacheOptions options, ILogger logger)
 {
+    private static readonly TimeSpan FlushPause = TimeSpan.FromMilliseconds(20);
+
     private readonly LogThrottle _throttle = new(backplane.Watch.Time);
+    private int _runningChanges; // The changes that are neither answered nor pending yet. Their callers may have stopped waiting.
+    private long _reportedAsUnsent;
+
+    /// <summary>How long a shutdown waits for the cluster.</summary>
+    public required TimeSpan FlushTimeout { get; init; }
+
+    // A change becomes pending before it stops running, so this order of the reads misses none.
+    private long Unsent => Volatile.Read(ref _runningChanges) + pending.CountChanges();
 
     /// <summary>
     /// Reads an entry. If a write of its key is pending, the caller sees the value of that write, as if it had been done.
@@ -57,6 +67,8 @@ internal sealed partial class Outage(
     {
         var origin = pending.OriginOf(key, isRemoval: value is null);
         Task<bool>? attempt = null; // Stays null if the write is never started.
+        var changes = origin == WriteOrigin.Fill ? 0 : 1;
+        Interlocked.Add(ref _runningChanges, changes);
         try
         {
             if (pending.TryRead(key, out _))
@@ -78,12 +90,27 @@ internal sealed partial class Outage(
         catch (FlotillaException failure) when (failure.Outcome != CallOutcome.Failed)
         {
             pending.Add(key, value, life, attempt, origin);
+            if (pending.MaxKeys is null && origin == WriteOrigin.Change)
+            {
+                LogLostChange(failure);
+            }
+
+            throw;
+        }
+        catch (FlotillaException refusal) when (origin == WriteOrigin.Change && (refusal.Code is not "too_large" || backplane.IsTag(key)))
+        {
+            // A value that is too large is no such loss, because SharedEntries has then deleted the old one.
+            LogLostChange(refusal);
             throw;
         }
         catch (Exception failure)
         {
             LogUnlessOutage(failure);
             throw;
+        }
+        finally
+        {
+            Interlocked.Add(ref _runningChanges, -changes);
         }
 
         Task<bool> StartAttempt()
@@ -109,15 +136,63 @@ internal sealed partial class Outage(
         }
     }
 
+    /// <summary>
+    /// Waits until the application's changes have reached the cluster, for <see cref="FlushTimeout"/> at most. Logs an error if some have
+    /// not. Never throws.
+    /// </summary>
+    public async Task FlushAsync(CancellationToken cancel)
+    {
+        var time = backplane.Watch.Time;
+        var began = time.GetTimestamp();
+        while (Unsent > 0 && !cancel.IsCancellationRequested && time.GetElapsedTime(began) < FlushTimeout)
+        {
+            await Task.Delay(FlushPause, time, cancel).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+
+        var unsent = Unsent;
+        Volatile.Write(ref _reportedAsUnsent, unsent);
+        if (unsent > 0)
+        {
+            LogUnsent(logger, unsent, backplane.Entries);
+        }
+    }
+
+    /// <summary>Flushes when the cache is disposed of, unless an earlier flush has given up on the same changes.</summary>
+    public void Flush()
+    {
+        if (Unsent > Volatile.Read(ref _reportedAsUnsent))
+        {
+            Detached.Wait(() => FlushAsync(backplane.Closed));
+        }
+    }
+
+    private void LogLostChange(FlotillaException failure)
+    {
+        if (_throttle.Admits($"lost {failure.Code}"))
+        {
+            LogLost(logger, backplane.Entries, failure.Reason());
+        }
+    }
+
     private void LogUnlessOutage(Exception failure)
     {
         var isExpected = failure is OperationCanceledException or FlotillaException { Outcome: not CallOutcome.Failed };
         if (!isExpected && _throttle.Admits(failure))
         {
-            LogRefused(logger, failure.Message);
+            LogRefused(logger, failure.Reason());
         }
     }
 
     [LoggerMessage(27, LogLevel.Warning, "The hybrid cache can't read or write an entry. This is logged once a minute: {Reason}")]
     private static partial void LogRefused(ILogger logger, string reason);
+
+    [LoggerMessage(28, LogLevel.Error,
+        "The hybrid cache is shutting down, and {Count} removals or writes have not reached the cluster. Other processes may serve the old "
+        + "values until they expire. To invalidate them, run: flotilla del --prefix {Prefix}")]
+    private static partial void LogUnsent(ILogger logger, long count, string prefix);
+
+    [LoggerMessage(29, LogLevel.Error,
+        "A removal or write in the hybrid cache {Prefix} has failed and is not retried, so other processes may serve the old value. "
+        + "This is logged once a minute: {Reason}")]
+    private static partial void LogLost(ILogger logger, string prefix, string reason);
 }

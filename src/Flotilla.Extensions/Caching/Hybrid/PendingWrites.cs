@@ -49,6 +49,15 @@ internal sealed partial class PendingWrites(
     /// <summary>Whether some writes did not fit into the buffer, so that the whole cache still has to be cleared.</summary>
     public bool HasOverflowed => Volatile.Read(ref _droppedWrites) > 0;
 
+    /// <summary>Counts the writes whose loss may leave an outdated record.</summary>
+    public long CountChanges()
+    {
+        lock (_gate)
+        {
+            return _droppedWrites + _writes.Values.Count(static write => write.Origin != WriteOrigin.Fill);
+        }
+    }
+
     /// <summary>Whether a write of this key is pending. Its value is null for a removal.</summary>
     public bool TryRead(string key, out byte[]? value)
     {
@@ -200,7 +209,7 @@ internal sealed partial class PendingWrites(
             {
                 if (_throttle.Admits(refusal))
                 {
-                    LogRefused(logger, refusal.Message);
+                    LogRefused(logger, refusal.Reason());
                 }
             }
             catch (FlotillaException)

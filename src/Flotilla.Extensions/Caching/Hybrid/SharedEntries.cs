@@ -77,11 +77,20 @@ internal sealed class SharedEntries(FlotillaCache records, FlotillaBackplane bac
         {
             await records.SetAsync(key, value, options, cancel);
         }
-        catch (FlotillaException refusal)
-            when (refusal.Code is "too_large" or "overloaded" && !backplane.IsTag(key) && !FillScope.IsActive)
+        catch (FlotillaException refusal) when (refusal.Code is "too_large" or "overloaded" && !backplane.IsTag(key))
         {
-            // The new value was refused, so delete the outdated one. Even a full node accepts deletes.
-            await backplane.DeleteAsync(key, announces: refusal.Code is "too_large", cancel);
+            if (refusal.Code is "overloaded")
+            {
+                // The copy has no record, so only an announcement could invalidate it, and that would be refused too.
+                backplane.Copies.Doubt(key);
+            }
+
+            if (!FillScope.IsActive)
+            {
+                // The new value was refused, so delete the outdated one. Even a full node accepts deletes.
+                await backplane.DeleteAsync(key, announces: refusal.Code is "too_large", cancel);
+            }
+
             throw;
         }
     }

@@ -12,33 +12,62 @@ namespace Flotilla.Extensions.Caching.Hybrid;
 /// <item>A caller whose token is cancelled leaves at once. The fill is cancelled only when all its callers have left.</item>
 /// <item>The next caller then begins a new fill, even if the old factory still runs.</item>
 /// </list>
+/// Unlike Microsoft's, a fill does not store a value whose entry was changed or removed while the factory ran, and later callers do not
+/// get that value.
 /// </remarks>
 internal sealed class SharedFills
 {
     private readonly Lock _gate = new();
-    private readonly Dictionary<(string Key, HybridCacheEntryFlags Flags, Type Type), Fill> _running = [];
+    private readonly Dictionary<string, List<Fill>> _running = new(StringComparer.Ordinal);
+
+    /// <summary>
+    /// Notes that an entry is changed or removed, so that the factories that are running for it may have read old data. The task ends when
+    /// the fills that are already storing their value have done so. A change that waits for it can't be overtaken by them.
+    /// </summary>
+    public Task OutdateAsync(string key)
+    {
+        lock (_gate)
+        {
+            if (!_running.TryGetValue(key, out var fills))
+            {
+                return Task.CompletedTask;
+            }
+
+            fills.ForEach(static fill => fill.IsOutdated = true);
+            return Task.WhenAll(fills.Where(static fill => fill.HasValue).Select(static Task (fill) => fill.Result.Task)).Observed();
+        }
+    }
+
+    /// <summary>Notes that the factory of a fill has returned. Returns whether its value is still fit to be stored.</summary>
+    public bool NoteValue(Fill fill)
+    {
+        lock (_gate)
+        {
+            fill.HasValue = true;
+            return !fill.IsOutdated;
+        }
+    }
 
     /// <summary>Returns the result of a running fill, or else of <paramref name="work"/>.</summary>
     public async Task<T> JoinAsync<T>(string key, HybridCacheEntryFlags flags, Func<Fill, Task<T>> work, CancellationToken cancel)
     {
-        var id = (key, flags, typeof(T));
         while (true)
         {
-            var (fill, isFirst) = Enter(id, cancel);
+            var (fill, isFirst) = Enter(key, (flags, typeof(T)), cancel);
 
-            // If the factory has already returned, its value may be older than a removal that this caller knows of. The caller then waits
-            // for this fill to end, ignores its result, and goes round the loop again.
-            var joinedTooLate = fill.HasValue;
+            // If the factory has already returned or is outdated, its value may be older than a removal that this caller knows of. The
+            // caller then waits for this fill to end, ignores its result, and goes round the loop again.
+            var joinedTooLate = !isFirst && (fill.HasValue || fill.IsOutdated);
             if (isFirst)
             {
                 // A caller that can be cancelled starts the fill on another thread, so that it can leave even if the factory blocks.
-                _ = cancel.CanBeCanceled ? Task.Run(() => RunAsync(id, fill, work), CancellationToken.None) : RunAsync(id, fill, work);
+                _ = cancel.CanBeCanceled ? Task.Run(() => RunAsync(key, fill, work), CancellationToken.None) : RunAsync(key, fill, work);
             }
 
             await ((Task)fill.Result.Task).WaitAsync(cancel).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             if (!fill.Result.Task.IsCompleted)
             {
-                await LeaveAsync(id, fill).ConfigureAwait(false);
+                await LeaveAsync(key, fill).ConfigureAwait(false);
                 throw new OperationCanceledException(cancel);
             }
 
@@ -49,23 +78,25 @@ internal sealed class SharedFills
         }
     }
 
-    private (Fill Fill, bool IsFirst) Enter((string, HybridCacheEntryFlags, Type) id, CancellationToken cancel)
+    private (Fill Fill, bool IsFirst) Enter(string key, (HybridCacheEntryFlags, Type) kind, CancellationToken cancel)
     {
         lock (_gate)
         {
-            if (!_running.TryGetValue(id, out var fill))
+            var fills = _running.GetValueOrDefault(key) ?? [];
+            if (fills.Find(other => other.Kind == kind) is { } running)
             {
-                fill = new Fill(cancel.CanBeCanceled);
-                _running.Add(id, fill);
-                return (fill, true);
+                running.Callers++;
+                return (running, false);
             }
 
-            fill.Callers++;
-            return (fill, false);
+            var fill = new Fill(cancel.CanBeCanceled) { Kind = kind };
+            fills.Add(fill);
+            _running[key] = fills;
+            return (fill, true);
         }
     }
 
-    private async Task LeaveAsync((string, HybridCacheEntryFlags, Type) id, Fill fill)
+    private async Task LeaveAsync(string key, Fill fill)
     {
         lock (_gate)
         {
@@ -74,35 +105,35 @@ internal sealed class SharedFills
                 return;
             }
 
-            RemoveIfCurrent(id, fill);
+            Remove(key, fill);
         }
 
         await fill.CancelAsync().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 
-    private async Task RunAsync<T>((string, HybridCacheEntryFlags, Type) id, Fill fill, Func<Fill, Task<T>> work)
+    private async Task RunAsync<T>(string key, Fill fill, Func<Fill, Task<T>> work)
     {
         try
         {
             var value = await work(fill).ConfigureAwait(false);
-            RemoveIfCurrent(id, fill);
+            Remove(key, fill);
             fill.Result.SetResult(value);
         }
         catch (Exception failure)
         {
-            RemoveIfCurrent(id, fill);
+            Remove(key, fill);
             fill.Result.SetException(failure);
             _ = fill.Result.Task.Observed(); // All callers may have left.
         }
     }
 
-    private void RemoveIfCurrent((string, HybridCacheEntryFlags, Type) id, Fill fill)
+    private void Remove(string key, Fill fill)
     {
         lock (_gate)
         {
-            if (_running.GetValueOrDefault(id) == fill)
+            if (_running.TryGetValue(key, out var fills) && fills.Remove(fill) && fills.Count == 0)
             {
-                _running.Remove(id);
+                _running.Remove(key);
             }
         }
     }
@@ -115,6 +146,7 @@ internal sealed class SharedFills
     {
         private readonly CancellationTokenSource? _abandoned = canBeCancelled ? new() : null;
         private volatile bool _hasValue;
+        private volatile bool _isOutdated;
 
         /// <summary>Cancelled when all callers have left.</summary>
         public CancellationToken Abandoned => _abandoned?.Token ?? default;
@@ -125,6 +157,16 @@ internal sealed class SharedFills
             get => _hasValue;
             set => _hasValue = value;
         }
+
+        /// <summary>The entry was changed or removed since the factory began.</summary>
+        public bool IsOutdated
+        {
+            get => _isOutdated;
+            set => _isOutdated = value;
+        }
+
+        /// <summary>Callers share a fill only if they agree in these.</summary>
+        internal (HybridCacheEntryFlags Flags, Type Result) Kind { get; init; }
 
         internal int Callers { get; set; } = 1;
 

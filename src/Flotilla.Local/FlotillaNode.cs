@@ -108,6 +108,11 @@ public sealed class FlotillaNode
             CreateNoWindow = true,
         };
 
+        if (OperatingSystem.IsLinux() || OperatingSystem.IsWindows())
+        {
+            start.KillOnParentExit = true; // A suspended node does not notice that its input is closed.
+        }
+
         Processes.ForgetSettings(start);
         _process = Process.Start(start)!;
         _reading = Processes.ReadLinesAsync(_process, AppendToLog);

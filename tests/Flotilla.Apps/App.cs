@@ -55,11 +55,7 @@ public sealed class App : IDisposable
     public void Tell(string line) => _process.StandardInput.WriteLine(line);
 
     /// <summary>Sends a signal, such as STOP or CONT.</summary>
-    public async Task SignalAsync(string signal)
-    {
-        using var kill = Process.Start("sh", ["-c", $"kill -{signal} {Id}"]);
-        await kill.WaitForExitAsync();
-    }
+    public Task SignalAsync(string signal) => Process.RunAsync("sh", ["-c", $"kill -{signal} {Id}"]);
 
     /// <summary>Kills it, and reads all that it has printed.</summary>
     public Task KillAsync()

@@ -59,9 +59,7 @@ public sealed class LaunchedProcess : IDisposable
     /// <summary>Sends a signal, such as STOP or TERM, through the shell, since a minimal system has no program <c>kill</c>.</summary>
     public void Signal(string signal)
     {
-        using var kill = Process.Start("/bin/sh", ["-c", $"kill -{signal} {Id}"]);
-        kill.WaitForExit();
-        if (kill.ExitCode != 0)
+        if (Process.Run("/bin/sh", ["-c", $"kill -{signal} {Id}"]).ExitCode != 0)
         {
             throw new InvalidOperationException($"Process {Id} did not get the signal {signal}: it may have exited.");
         }

@@ -86,9 +86,7 @@ public static class Needs
         };
         try
         {
-            using var shell = Process.Start(start)!;
-            shell.WaitForExit();
-            return shell.ExitCode == 0;
+            return Process.Run(start).ExitCode == 0;
         }
         catch (Win32Exception)
         {

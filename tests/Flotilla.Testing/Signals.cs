@@ -9,7 +9,6 @@ public static class Signals
     public static void Send(int processId, string signal)
     {
         Needs.Linux();
-        using var kill = Process.Start("/bin/sh", ["-c", $"kill -{signal} {processId} 2> /dev/null"]);
-        kill.WaitForExit();
+        _ = Process.Run("/bin/sh", ["-c", $"kill -{signal} {processId}"], silent: true);
     }
 }

@@ -15,9 +15,7 @@ public sealed partial class PackageTests
         var system = $"linux_{RuntimeInformation.ProcessArchitecture.ToString().ToLowerInvariant()}";
         var generator = ((string)AppContext.GetData("PackageFolders")!).Split(';')
             .Select(folder => Path.Combine(folder, "grpc.tools", VersionOf("Grpc.Tools"), "tools", system, "protoc")).First(File.Exists);
-        var start = new ProcessStartInfo(generator, "--version") { RedirectStandardOutput = true, UseShellExecute = false };
-        using var protoc = Process.Start(start)!;
-        var said = await protoc.StandardOutput.ReadToEndAsync(TestContext.Current.CancellationToken);
+        var said = (await Process.RunAndCaptureTextAsync(generator, ["--version"], TestContext.Current.CancellationToken)).StandardOutput;
 
         // libprotoc 35.1 goes with Google.Protobuf 3.35.1.
         var wanted = Version.Parse("3." + said.Trim().Split(' ')[^1]);

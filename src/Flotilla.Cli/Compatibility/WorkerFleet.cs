@@ -102,10 +102,13 @@ internal sealed class WorkerFleet(HostPort first, int httpAbove, TimeProvider ti
             "--rpc", rpc.ToString(), "--data-dir", directory, "--join", joinAddress.ToString(),
         ];
 
-        // setsid starts a separate session, so that Ctrl-C in the master's terminal does not reach the worker. `exec -a` gives the process
-        // the name bin/worker, as the launcher does for workers. In the outer shell, $0 is the log file, and "$@" is the node's command.
-        const string DetachScript = "exec setsid bash -c 'exec -a bin/worker \"$@\"' bash \"$@\" </dev/null >>\"$0\" 2>&1";
-        var start = new ProcessStartInfo("/bin/sh", ["-c", DetachScript, directory + ".log", .. ChildProcess.OwnCommand, .. node]);
+        // A detached process has its own session, so that Ctrl-C in the master's terminal does not reach it. `exec -a` gives the process
+        // the name bin/worker, as the launcher does for workers. $0 is the log file, and "$@" is the node's command.
+        const string Script = "exec -a bin/worker \"$@\" </dev/null >>\"$0\" 2>&1";
+        var start = new ProcessStartInfo("bash", ["-c", Script, directory + ".log", .. ChildProcess.OwnCommand, .. node])
+        {
+            StartDetached = true,
+        };
         Processes.ForgetSettings(start);
         using var process = Process.Start(start);
     }

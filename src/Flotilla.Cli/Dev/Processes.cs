@@ -7,13 +7,10 @@ namespace Flotilla.Cli.Dev;
 /// <summary>Controls other processes in the same way on every system. <c>Flotilla.Local</c> compiles this file too.</summary>
 internal static class Processes
 {
-    private const int KillSignal = 9;
-    private const int TerminateSignal = 15;
+    // PosixSignal has no name for SIGSTOP, but takes the number of the system, which differs between Linux and macOS.
+    private static PosixSignal StopSignal => (PosixSignal)(OperatingSystem.IsLinux() ? 19 : 17);
 
-    // SIGSTOP and SIGCONT have different numbers on Linux and on macOS.
-    private static int StopSignal => OperatingSystem.IsLinux() ? 19 : 17;
-
-    private static int ContinueSignal => OperatingSystem.IsLinux() ? 18 : 19;
+    private static PosixSignal ContinueSignal => OperatingSystem.IsWindows() ? default : PosixSignal.SIGCONT;
 
     /// <summary>
     /// Removes the variables that stand for flags from a child's environment, because its command line has all its flags. FLOTILLA_POLLER
@@ -39,23 +36,20 @@ internal static class Processes
     public static void Resume(int id) => Signal(id, ContinueSignal, static process => _ = NtResumeProcess(process.SafeHandle));
 
     /// <summary>Asks a process to exit, if it exists. Windows has no such request, so there it is killed.</summary>
-    public static void Terminate(int id) => Signal(id, TerminateSignal, static process => process.Kill());
+    public static void Terminate(int id) => Signal(id, PosixSignal.SIGTERM, static process => process.Kill());
 
     /// <summary>Kills a process, if it exists.</summary>
-    public static void Kill(int id) => Signal(id, KillSignal, static process => process.Kill());
+    public static void Kill(int id) => IfRunning(id, static process => process.Kill());
 
-    private static void Signal(int id, int signal, Action<Process> onWindows)
+    private static void Signal(int id, PosixSignal signal, Action<Process> onWindows) =>
+        IfRunning(id, OperatingSystem.IsWindows() ? onWindows : process => _ = process.Signal(signal));
+
+    private static void IfRunning(int id, Action<Process> action)
     {
-        if (!OperatingSystem.IsWindows())
-        {
-            _ = SendSignal(id, signal);
-            return;
-        }
-
         try
         {
             using var process = Process.GetProcessById(id);
-            onWindows(process);
+            action(process);
         }
         catch (Exception gone) when (gone is ArgumentException or InvalidOperationException or Win32Exception)
         {
@@ -78,9 +72,6 @@ internal static class Processes
         TaskScheduler.Default);
 
 #pragma warning disable SYSLIB1054 // Generated marshalling would need unsafe code.
-    [DllImport("libc", EntryPoint = "kill")]
-    private static extern int SendSignal(int process, int signal);
-
     [DllImport("ntdll")]
     private static extern int NtSuspendProcess(SafeHandle process);
 

@@ -34,8 +34,6 @@ public static class SpecialFile
         }
 
         // macOS has no statx, and its stat differs between CPU architectures. So ask "test -f", which succeeds for a regular file.
-        using var test = Process.Start("/bin/test", ["-f", file.FullName]);
-        test.WaitForExit();
-        return test.ExitCode != 0;
+        return Process.Run("/bin/test", ["-f", file.FullName]).ExitCode != 0;
     }
 }

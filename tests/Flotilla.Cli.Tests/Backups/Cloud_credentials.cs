@@ -218,13 +218,9 @@ public sealed class Cloud_credentials : IAsyncLifetime
             start.Environment[name] = value;
         }
 
-        var stop = TestContext.Current.CancellationToken;
-        using var process = Process.Start(start)!;
-        await using var killing = stop.Register(process.Kill);
-        var output = string.Concat(
-            await Task.WhenAll(process.StandardOutput.ReadToEndAsync(stop), process.StandardError.ReadToEndAsync(stop)));
-        await process.WaitForExitAsync(stop);
-        Assert.True(process.ExitCode == exit, $"{process.ExitCode}: {output}");
+        var run = await Process.RunAndCaptureTextAsync(start, TestContext.Current.CancellationToken);
+        var output = run.StandardOutput + run.StandardError;
+        Assert.True(run.ExitStatus.ExitCode == exit, $"{run.ExitStatus.ExitCode}: {output}");
         Assert.DoesNotMatch("(jwt|secret|session)[0-9]|sesame", output);
         return output;
     }

@@ -143,10 +143,5 @@ public sealed class Destinations
         Assert.Contains(why, refused.Message, StringComparison.Ordinal);
     }
 
-    private static void MakePipe(string path)
-    {
-        using var made = Process.Start("mkfifo", [path]);
-        made.WaitForExit();
-        Assert.Equal(0, made.ExitCode);
-    }
+    private static void MakePipe(string path) => Assert.Equal(0, Process.Run("mkfifo", [path]).ExitCode);
 }

@@ -132,9 +132,8 @@ public sealed class Certificates
                 RedirectStandardError = true,
                 UseShellExecute = false,
             };
-            using var process = Process.Start(start)!;
-            var said = process.StandardError.ReadToEndAsync(Cancel);
-            Assert.Equal($"{check.Split(' ')[^1]}: OK\n", await process.StandardOutput.ReadToEndAsync(Cancel) + await said);
+            var run = await Process.RunAndCaptureTextAsync(start, Cancel);
+            Assert.Equal($"{check.Split(' ')[^1]}: OK\n", run.StandardOutput + run.StandardError);
         }
     }
 

@@ -19,9 +19,8 @@ public sealed class Pasted_lines
         Needs.Linux();
         var line = ShellLine.Word(word);
         Assert.DoesNotContain(line, char.IsControl);
-        var start = new ProcessStartInfo("bash", ["-c", $"printf %s {line}"]) { RedirectStandardOutput = true, UseShellExecute = false };
-        using var shell = Process.Start(start)!;
-        Assert.Equal(word, await shell.StandardOutput.ReadToEndAsync(TestContext.Current.CancellationToken));
+        var shell = await Process.RunAndCaptureTextAsync("bash", ["-c", $"printf %s {line}"], TestContext.Current.CancellationToken);
+        Assert.Equal(word, shell.StandardOutput);
     }
 
     [Fact]

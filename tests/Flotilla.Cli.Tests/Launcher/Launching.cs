@@ -141,16 +141,8 @@ public sealed class Launching
         File.SetUnixFileMode(path, UnixFileMode.UserRead | UnixFileMode.UserWrite | UnixFileMode.UserExecute);
     }
 
-    private static async Task<string> WhichAsync(string tool)
-    {
-        using var process = Process.Start(
-            new ProcessStartInfo("/bin/sh", ["-c", $"command -v {tool}"])
-            {
-                RedirectStandardOutput = true,
-                UseShellExecute = false,
-            })!;
-        return (await process.StandardOutput.ReadToEndAsync()).Trim();
-    }
+    private static async Task<string> WhichAsync(string tool) =>
+        (await Process.RunAndCaptureTextAsync("/bin/sh", ["-c", $"command -v {tool}"])).StandardOutput.Trim();
 
     private Task<(int Exit, string[] Lines, string Err, int Pid)> RunAsync(string script, string folder, params string[] arguments) =>
         RunWithPathAsync($"{_bin}:{Environment.GetEnvironmentVariable("PATH")}", script, folder, arguments);
@@ -168,11 +160,9 @@ public sealed class Launching
         start.Environment["PATH"] = path;
         start.Environment["LOG"] = Log;
         start.Environment.Remove("DOTNET_ROOT");
-        using var process = Process.Start(start)!;
-        var output = process.StandardOutput.ReadToEndAsync();
-        var error = process.StandardError.ReadToEndAsync();
-        await process.WaitForExitAsync();
-        return (process.ExitCode, (await output).Split('\n', StringSplitOptions.RemoveEmptyEntries), await error, process.Id);
+        var run = await Process.RunAndCaptureTextAsync(start);
+        var lines = run.StandardOutput.Split('\n', StringSplitOptions.RemoveEmptyEntries);
+        return (run.ExitStatus.ExitCode, lines, run.StandardError, run.ProcessId);
     }
 
     private Task<string[]> BuildsAsync() => File.ReadAllLinesAsync(Log);

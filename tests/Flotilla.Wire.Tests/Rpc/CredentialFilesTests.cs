@@ -162,12 +162,7 @@ public sealed class CredentialFilesTests : IDisposable
         return credentials;
     }
 
-    private static void Run(string program, params string[] arguments)
-    {
-        using var process = Process.Start(program, arguments);
-        process.WaitForExit();
-        Assert.Equal(0, process.ExitCode);
-    }
+    private static void Run(string program, params string[] arguments) => Assert.Equal(0, Process.Run(program, arguments).ExitCode);
 
     /// <summary>Two folders with certificates of one node.</summary>
     private (string Old, string Renewed) Renewed()

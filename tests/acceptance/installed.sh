@@ -10,7 +10,7 @@ logs="data/dev/logs/*.log dev.log shop.log samples/*/log"
 . "$(dirname -- "${BASH_SOURCE[0]}")/shared/prelude.sh"
 
 install() {
-    local packages version known
+    local packages version known aspire
     needs_namespaces -n
     needs curl python3
     "$root/flotilla" --version > /dev/null
@@ -33,6 +33,11 @@ install() {
 
     # The samples need other packages too. Those of this run go into a folder of their own, and not into the user's cache.
     rm nuget.config
+    # An app host gets its orchestrator and dashboard from the Aspire CLI, which unpacks them into its home folder.
+    aspire=$(sed -nE 's/.*"Aspire.Hosting" Version="([^"]*)".*/\1/p' "$root/Directory.Packages.props")
+    dotnet tool install --tool-path aspire/tools Aspire.Cli --version "$aspire"
+    export PATH=$folder/aspire/tools:$PATH ASPIRE_HOME=$folder/aspire ASPIRE_CLI_TELEMETRY_OPTOUT=true
+
     known=$(cd "$root" && dotnet nuget locals global-packages --list | sed 's/^[^:]*: //')
     export NUGET_PACKAGES=$folder/packages RestoreAdditionalProjectSources=$packages RestoreFallbackFolders=$known
     dotnet build samples -v quiet -nologo -nodeReuse:false

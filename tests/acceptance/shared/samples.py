@@ -44,7 +44,7 @@ def add_project(name, code, usings=""):
     if "Flotilla.Orleans" in packages:
         packages["Microsoft.Orleans.Server"] = known["Microsoft.Orleans.Server"]
     if "Flotilla.Aspire" in packages:
-        sdk = "Aspire.AppHost.Sdk/" + known["Aspire.Hosting"]
+        packages |= dict.fromkeys(["Aspire.Hosting.AppHost", "Aspire.Hosting.Dotnet"], known["Aspire.Hosting"])
     references = "".join(f'<PackageReference Include="{package}" Version="{at}" />' for package, at in packages.items())
     if "WebApplicationFactory" in code:
         references += '<ProjectReference Include="../cache/cache.csproj" />'
@@ -58,7 +58,6 @@ def add_project(name, code, usings=""):
     <ImplicitUsings>enable</ImplicitUsings>
     <Nullable>enable</Nullable>
     <TreatWarningsAsErrors>true</TreatWarningsAsErrors>
-    <NoWarn>ASPIRE010</NoWarn>
     <NuGetAudit>false</NuGetAudit>
     <IsAotCompatible>{list(packages) == ["Flotilla.Client"]}</IsAotCompatible>
   </PropertyGroup>

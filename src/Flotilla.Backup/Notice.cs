@@ -5,7 +5,7 @@ using Flotilla.Contracts.Queues;
 namespace Flotilla.Backup;
 
 /// <summary>Something that the operator should learn while a backup or a restore continues.</summary>
-internal abstract record Notice
+internal closed record Notice
 {
     /// <summary>A problem that does not stop the work, as a sentence for the operator.</summary>
     public sealed record Warning(string Text) : Notice;

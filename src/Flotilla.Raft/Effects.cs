@@ -19,7 +19,7 @@ public readonly record struct PersistSequence(ulong Value) : IComparable<Persist
 /// <para>A snapshot reaches a follower as a file or as a stream. A <i>stream</i> is a snapshot that the leader sends directly from a frozen
 /// read view of its state, without writing a file first.</para>
 /// </summary>
-public abstract record Effect
+public closed record Effect
 {
     /// <summary>
     /// Writes state to the disk atomically, after all earlier persists of this group. The host reports

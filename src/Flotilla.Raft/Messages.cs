@@ -9,7 +9,7 @@ namespace Flotilla.Raft;
 /// disk record of the leaderless modes, whose writes bypass the Raft log. A <i>read round</i> is a numbered set of heartbeats with which
 /// the leader confirms that it still leads.</para>
 /// </summary>
-public abstract record Message(Term Term)
+public closed record Message(Term Term)
 {
     /// <summary>
     /// What the receiver has earlier reported to the sender as durable, so that the receiver can detect a rollback of its disk

@@ -7,7 +7,7 @@ namespace Flotilla.Registers;
 /// state is frozen, and each replica stores new writes in its own <i>overlay</i> on top of that state. To end the epoch, the leader
 /// <i>seals</i> it, which stops writes, and then <i>merges</i> the overlays into the state through the Raft log.</para>
 /// </summary>
-public abstract record RegisterEffect
+public closed record RegisterEffect
 {
     /// <summary>
     /// Writes records to the disk atomically, after all earlier persists of this replica. The host then reports
@@ -32,7 +32,7 @@ public abstract record RegisterEffect
 }
 
 /// <summary>The result of a client's read, write or scan in a leaderless mode.</summary>
-public abstract record RegisterAnswer
+public closed record RegisterAnswer
 {
     /// <summary>The write succeeded, as its mode defines it.</summary>
     public sealed record Written(Data.Version Version) : RegisterAnswer;

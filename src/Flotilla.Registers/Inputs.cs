@@ -10,7 +10,7 @@ namespace Flotilla.Registers;
 /// state is frozen, and each replica stores new writes in its own <i>overlay</i> on top of that state. To end the epoch, the leader
 /// <i>seals</i> it, which stops writes, and then <i>merges</i> the overlays into the state through the Raft log.</para>
 /// </summary>
-public abstract record RegisterInput
+public closed record RegisterInput
 {
     /// <summary>
     /// The log has applied an Open, or a Reopen, which continues a sealed epoch under a new name with the same overlays, voters

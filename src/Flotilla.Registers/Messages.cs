@@ -11,7 +11,7 @@ namespace Flotilla.Registers;
 /// write, plus a flag that says whether the value has expired. An <i>item</i> is a key with its stamp and its value or tombstone.</para>
 /// </summary>
 /// <param name="Epoch">The epoch of the sender.</param>
-public abstract record RegisterMessage(RegisterEpoch Epoch);
+public closed record RegisterMessage(RegisterEpoch Epoch);
 
 /// <summary>
 /// Asks for the receiver's stamp of a key. This is the first phase of quorum reads and writes (the ABD algorithm: Attiya, Bar-Noy and Dolev

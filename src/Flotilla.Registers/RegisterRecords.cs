@@ -6,7 +6,7 @@ namespace Flotilla.Registers;
 /// <para>A <i>register epoch</i> is a period in which a shard runs in a leaderless mode (quorum or async). During an epoch the shard's
 /// state is frozen, and each replica stores new writes in its own <i>overlay</i> on top of that state.</para>
 /// </summary>
-public abstract record RegisterRecord
+public closed record RegisterRecord
 {
     /// <summary>
     /// The replica has opened, sealed or ended an epoch. <see cref="EpochMilestones"/> explains why this must be durable.

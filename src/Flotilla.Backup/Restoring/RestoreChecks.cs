@@ -9,7 +9,7 @@ using Flotilla.Primitives;
 namespace Flotilla.Backup.Restoring;
 
 /// <summary>The result of the <see cref="RestoreChecks"/>.</summary>
-internal abstract record CheckResult
+internal closed record CheckResult
 {
     /// <summary>All checks have passed, and the restore may write what the plan says.</summary>
     public sealed record Passed(RestorePlan Plan) : CheckResult;

@@ -4,7 +4,7 @@ using Flotilla.Client;
 namespace Flotilla.Backup.Restoring;
 
 /// <summary>How a restore has ended.</summary>
-internal abstract record RestoreOutcome
+internal closed record RestoreOutcome
 {
     /// <summary>The restore has written everything that was selected.</summary>
     public sealed record Complete : RestoreOutcome;

@@ -3,7 +3,7 @@ using Flotilla.Client;
 namespace Flotilla.Backup.Restoring;
 
 /// <summary>The reason why one of the <see cref="RestoreChecks"/> has failed.</summary>
-internal abstract record RestoreRefusal
+internal closed record RestoreRefusal
 {
     /// <summary>The backup has no record with the selected prefix or in the selected database.</summary>
     public sealed record NothingSelected(string File) : RestoreRefusal;

@@ -219,7 +219,6 @@ internal sealed class RestoreCommand : CliCommand
                 Fail("the records do not fit. Nothing was written. Give these nodes more disk space, or restore a part."),
             RestoreRefusal.RecordsRefused records => Fail($"{records.Count:N0} of {records.Selected:N0} records {notWritten}"),
             RestoreRefusal.IdempotencyKeysRefused => Fail($"they {notWritten}"), // The line before names the idempotency keys.
-            _ => throw new UnreachableException($"There is no message for {refusal}."),
         };
 
         int Fail(string message, int exit = ExitCode.Failed)

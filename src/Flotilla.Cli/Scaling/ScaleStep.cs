@@ -1,7 +1,7 @@
 namespace Flotilla.Cli.Scaling;
 
 /// <summary>One step towards the wanted size. Repeating a step does no harm.</summary>
-internal abstract record ScaleStep
+internal closed record ScaleStep
 {
     /// <summary>Run this many nodes.</summary>
     internal sealed record StartNodes(int Total) : ScaleStep;

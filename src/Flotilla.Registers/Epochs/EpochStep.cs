@@ -9,12 +9,8 @@ namespace Flotilla.Registers.Epochs;
 /// state is frozen, and each replica stores new writes in its own <i>overlay</i> on top of that state. To end the epoch, the leader
 /// <i>seals</i> it, which stops writes, and then <i>merges</i> the overlays into the state through the Raft log.</para>
 /// </summary>
-public abstract record EpochStep
+public closed record EpochStep
 {
-    private EpochStep()
-    {
-    }
-
     /// <summary>Begins an epoch, which is named after the entry's index.</summary>
     /// <param name="Kind">How its writes are acknowledged.</param>
     /// <param name="Voters">Its 1 to 64 voters: those of the configuration in force, in the byte order of their names.</param>

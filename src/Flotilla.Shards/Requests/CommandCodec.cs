@@ -239,7 +239,8 @@ public static class CommandCodec
         WriteIdentity.Opening o => Encoded.VarintSize((ulong)o.Terms.IdleMs) + Encoded.VarintSize((uint)o.Terms.Window)
             + Encoded.VarintSize((uint)o.Terms.MaxSessions) + Encoded.VarintSize((uint)o.Terms.MaxResults),
         WriteIdentity.Closing c => SizeOf(c.Session),
-        _ => throw new InvalidOperationException($"{identity.GetType().Name} is not encoded."),
+        WriteIdentity.SameWrite or WriteIdentity.ByRegister or WriteIdentity.NameWanted =>
+            throw new InvalidOperationException($"{identity.GetType().Name} is for registers, and never enters the log."),
     };
 
     private static int SizeOf(SessionId session) => Encoded.VarintSize(session.Index.Value) + Encoded.VarintSize(session.Offset);

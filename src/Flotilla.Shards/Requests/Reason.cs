@@ -10,12 +10,8 @@ namespace Flotilla.Shards.Requests;
 /// <para>Several reasons concern the <em>register modes</em>, quorum and async, in which writes bypass the log. A period in such a mode is
 /// a <em>register epoch</em>. A <em>stretch</em> is a period in which a slot stays on one shard and its writes go through the log.</para>
 /// </summary>
-public abstract record Reason
+public closed record Reason
 {
-    private Reason()
-    {
-    }
-
     /// <summary>
     /// The slot has gone to another shard. That is a hint, since it may have moved on. Of two hints for a slot, the one with the higher
     /// epoch is newer. So a gateway that follows the highest epoch never goes in circles.

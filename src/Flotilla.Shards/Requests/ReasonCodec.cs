@@ -33,7 +33,6 @@ internal static class ReasonCodec
         Reason.StretchEnded ended => new(ResultCode.KeyExpired, ended.Present, default),
         Reason.OtherPath otherPath => new(ResultCode.InOtherMode, otherPath.Stretch, default),
         Reason.NotRun notRun => new(ResultCode.Ok, Sentinel((ulong)notRun.Cause), default),
-        _ => throw new ArgumentOutOfRangeException(nameof(reason), reason, "This reason has no encoding."),
     };
 
     public static Reason? Decode(in CommandResult result)

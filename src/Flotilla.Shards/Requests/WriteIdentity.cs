@@ -10,12 +10,8 @@ namespace Flotilla.Shards.Requests;
 /// leaderless <em>register modes</em> (quorum and async), it is identified by its <em>name</em>: a version that a replica assigns
 /// (<em>draws</em>) in advance. A name is valid for one <em>register epoch</em>, an uninterrupted period in such a mode.</para>
 /// </summary>
-public abstract record WriteIdentity
+public closed record WriteIdentity
 {
-    private WriteIdentity()
-    {
-    }
-
     /// <summary>A write that belongs to a session (RIFL: Lee et al., SOSP 2015).</summary>
     /// <param name="Session">Opened by a <see cref="CommandKind.OpenSession"/> of this shard, or of <paramref name="Origin"/>.</param>
     /// <param name="Sequence">The number of the write within the session, the same for all its attempts. Any order, gaps

@@ -17,12 +17,8 @@ namespace Flotilla.Shards.State;
 /// <para>In a move, the <em>source</em> shard gives slots to the <em>target</em> shard. The target <em>stages</em> the data, which means
 /// that it stores the data without serving it yet. A slot's <em>epoch</em> rises with each new owner.</para>
 /// </summary>
-public abstract record ShardLogEntry
+public closed record ShardLogEntry
 {
-    private ShardLogEntry()
-    {
-    }
-
     /// <summary>Source: begins a move of slots that it owns, and continues to serve them. The entry's index identifies the move.</summary>
     /// <param name="Source">The group of this log.</param>
     /// <param name="TargetShard">The shard that will receive the slots.</param>
@@ -188,7 +184,7 @@ public abstract record ShardLogEntry
     /// A step of the repair of slots after a recovery (<see cref="RecoveryRules"/>). Only at format level
     /// <see cref="FormatLevel.SlotRepair"/> and above.
     /// </summary>
-    public abstract record RecoveryStep : ShardLogEntry;
+    public closed record RecoveryStep : ShardLogEntry;
 
     /// <summary>Begins a repair of the slots, as the entry of a forced recovery does.</summary>
     public sealed record BeginRecovery : RecoveryStep;

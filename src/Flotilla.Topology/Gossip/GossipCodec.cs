@@ -101,7 +101,6 @@ public static class GossipCodec
                 DifferenceHeadBytes + Encoded.VarintSize((uint)buckets.Length) + (sizeof(ushort) * buckets.Length)
                 + Encoded.VarintSize((uint)items.Length) + items.Sum(LengthOf)),
         GossipMessage.News(_, var items) => Seal.LengthOf(NewsHeadBytes + Encoded.VarintSize((uint)items.Length) + items.Sum(LengthOf)),
-        _ => throw new ArgumentException($"There is no such message: {message?.GetType()}.", nameof(message)),
     };
 
     /// <summary>The size of an item in a message, in bytes.</summary>

@@ -8,7 +8,7 @@ namespace Flotilla.Topology.Gossip;
 /// without harm.
 /// </summary>
 /// <param name="ClusterId">The sender's cluster; 0 if not known yet.</param>
-public abstract record GossipMessage(ulong ClusterId)
+public closed record GossipMessage(ulong ClusterId)
 {
     /// <summary>Starts an exchange with a digest of everything that the sender knows.</summary>
     /// <param name="ClusterId">The sender's cluster.</param>

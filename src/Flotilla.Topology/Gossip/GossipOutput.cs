@@ -22,7 +22,7 @@ public sealed record GossipOutput(
 }
 
 /// <summary>A problem that gossip has found and cannot repair.</summary>
-public abstract record GossipProblem
+public closed record GossipProblem
 {
     /// <summary>
     /// Two Raft groups have the same shard number. Both are kept, but neither takes part in moves. An operator must stop one that

@@ -14,12 +14,8 @@ public sealed record RingShare(ShardId Shard, SlotSet Slots, bool IsActive = tru
 }
 
 /// <summary>A planned change of the ring. A closed union.</summary>
-public abstract record RingEdit
+public closed record RingEdit
 {
-    private RingEdit()
-    {
-    }
-
     /// <summary>No change: shows what still has to move.</summary>
     public sealed record None : RingEdit;
 
@@ -66,7 +62,7 @@ public static class RingPreview
         {
             RingEdit.Add add => active.Append(add.Shard),
             RingEdit.Remove remove => active.Where(shard => shard != remove.Shard),
-            _ => active,
+            RingEdit.Upgrade or RingEdit.None => active,
         };
         var versionAfterEdit = edit is RingEdit.Upgrade upgrade ? upgrade.Version : version;
         var ring = new Ring([.. activeAfterEdit], versionAfterEdit);

@@ -38,76 +38,46 @@ internal static class MessageCodec
             };
         }
 
-        switch (message)
+        // This is an expression, because only then does the compiler check that every message has an arm.
+        _ = message switch
         {
-            case AppendEntries m:
-                proto.AppendEntries = ToProto(m);
-                break;
-            case AppendEntriesReply m:
-                proto.AppendEntriesReply = new Proto.AppendEntriesReply
-                {
-                    Success = m.Success,
-                    MatchIndex = m.MatchIndex.Value,
-                    ConflictIndex = m.ConflictIndex.Value,
-                    ConflictTerm = m.ConflictTerm.Value,
-                    RejectedIndex = m.RejectedIndex.Value,
-                    Round = m.Round,
-                    NoSpace = m.NoSpace,
-                };
-                break;
-            case InstallSnapshot m:
-                proto.InstallSnapshot = ToProto(m);
-                break;
-            case InstallSnapshotReply m:
-                proto.InstallSnapshotReply = new Proto.InstallSnapshotReply
-                {
-                    Id = m.Id,
-                    NextOffset = (ulong)m.NextOffset,
-                    IsRefused = m.IsRefused,
-                    LacksChunks = m.LacksChunks,
-                    MatchIndex = m.MatchIndex.Value,
-                };
-                break;
-            case NotMember m:
-                proto.NotMember = new Proto.NotMember { ConfigurationIndex = m.ConfigurationIndex.Value };
-                break;
-            case RequestVote m:
-                proto.RequestVote = new Proto.RequestVote
-                {
-                    PreVote = m.PreVote,
-                    LastLogIndex = m.LastLogIndex.Value,
-                    LastLogTerm = m.LastLogTerm.Value,
-                    Transfer = m.Transfer,
-                };
-                break;
-            case RequestVoteReply m:
-                proto.RequestVoteReply = ToProto(m);
-                break;
-            case Raft.TimeoutNow:
-                proto.TimeoutNow = TimeoutNow;
-                break;
-            case ReadIndexRequest m:
-                proto.ReadIndexRequest = new Proto.ReadIndexRequest { Id = m.Id };
-                break;
-            case ReadIndexReply m:
-                proto.ReadIndexReply = new Proto.ReadIndexReply { Id = m.Id, Ok = m.Ok, Index = m.Index.Value };
-                break;
-            case Raft.EmptyRequest:
-                proto.EmptyRequest = EmptyRequest;
-                break;
-            case EmptyReply m:
-                proto.EmptyReply = new Proto.EmptyReply { Empty = m.Empty, Begun = m.Begun, Stored = m.Stored.Value };
-                break;
-            case GoQuiet m:
-                proto.GoQuiet = new Proto.GoQuiet { Index = m.Index.Value, Boot = m.Boot, Loop = m.Loop, Question = m.Question };
-                break;
-            case GoQuietReply m:
-                proto.GoQuietReply = new Proto.GoQuietReply { Question = m.Question, Agrees = m.Agrees };
-                break;
-            default:
-                throw new ArgumentException($"{message.GetType().Name} has no place in peer.proto", nameof(envelope));
-        }
-
+            AppendEntries m => (object)(proto.AppendEntries = ToProto(m)),
+            AppendEntriesReply m => proto.AppendEntriesReply = new Proto.AppendEntriesReply
+            {
+                Success = m.Success,
+                MatchIndex = m.MatchIndex.Value,
+                ConflictIndex = m.ConflictIndex.Value,
+                ConflictTerm = m.ConflictTerm.Value,
+                RejectedIndex = m.RejectedIndex.Value,
+                Round = m.Round,
+                NoSpace = m.NoSpace,
+            },
+            InstallSnapshot m => proto.InstallSnapshot = ToProto(m),
+            InstallSnapshotReply m => proto.InstallSnapshotReply = new Proto.InstallSnapshotReply
+            {
+                Id = m.Id,
+                NextOffset = (ulong)m.NextOffset,
+                IsRefused = m.IsRefused,
+                LacksChunks = m.LacksChunks,
+                MatchIndex = m.MatchIndex.Value,
+            },
+            NotMember m => proto.NotMember = new Proto.NotMember { ConfigurationIndex = m.ConfigurationIndex.Value },
+            RequestVote m => proto.RequestVote = new Proto.RequestVote
+            {
+                PreVote = m.PreVote,
+                LastLogIndex = m.LastLogIndex.Value,
+                LastLogTerm = m.LastLogTerm.Value,
+                Transfer = m.Transfer,
+            },
+            RequestVoteReply m => proto.RequestVoteReply = ToProto(m),
+            Raft.TimeoutNow => proto.TimeoutNow = TimeoutNow,
+            ReadIndexRequest m => proto.ReadIndexRequest = new Proto.ReadIndexRequest { Id = m.Id },
+            ReadIndexReply m => proto.ReadIndexReply = new Proto.ReadIndexReply { Id = m.Id, Ok = m.Ok, Index = m.Index.Value },
+            Raft.EmptyRequest => proto.EmptyRequest = EmptyRequest,
+            EmptyReply m => proto.EmptyReply = new Proto.EmptyReply { Empty = m.Empty, Begun = m.Begun, Stored = m.Stored.Value },
+            GoQuiet m => proto.GoQuiet = new Proto.GoQuiet { Index = m.Index.Value, Boot = m.Boot, Loop = m.Loop, Question = m.Question },
+            GoQuietReply m => proto.GoQuietReply = new Proto.GoQuietReply { Question = m.Question, Agrees = m.Agrees },
+        };
         return proto;
     }
 

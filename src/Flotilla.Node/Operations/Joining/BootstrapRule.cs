@@ -8,7 +8,7 @@ namespace Flotilla.Node.Operations.Joining;
 
 /// <summary>What an empty first node has found at the address of another node.</summary>
 /// <param name="Member">The name and the RPC address of the other node.</param>
-internal abstract record ProbeResult(ClusterMember Member)
+internal closed record ProbeResult(ClusterMember Member)
 {
     /// <summary>The other node has no cluster.</summary>
     public sealed record Empty(ClusterMember Member, EmptyNode Node) : ProbeResult(Member);

@@ -163,13 +163,11 @@ internal sealed class EffectBatch(LoopServices services)
             case Effect.ConfigurationChanged:
                 hosted.News.Reconfigured = true;
                 break;
-            default:
-                if (!SnapshotEffects.TryCarry(services, hosted, effect))
-                {
-                    throw new InvalidOperationException($"A replica emitted {effect.GetType().Name}, which it should deal with inside.");
-                }
-
+            case Effect when SnapshotEffects.Includes(effect):
+                SnapshotEffects.Carry(services, hosted, effect);
                 break;
+            default:
+                throw new InvalidOperationException($"A replica emitted {effect.GetType().Name}, which it should deal with inside.");
         }
     }
 

@@ -9,34 +9,45 @@ namespace Flotilla.Node.Replicas.Loops;
 /// </summary>
 internal static class SnapshotEffects
 {
-    /// <summary>Carries out an effect. False if it is not about a snapshot.</summary>
-    public static bool TryCarry(LoopServices services, HostedReplica hosted, Effect effect)
+    /// <summary>Whether an effect is about a snapshot. Every effect is named, so a new one does not compile until it has a place.</summary>
+    public static bool Includes(Effect effect) => effect switch
+    {
+        Effect.ReadStream or Effect.CloseStream or Effect.ImportChunk or Effect.EndImport => true,
+        Effect.ReadSnapshot or Effect.StoreSnapshot or Effect.DropSnapshot => true,
+
+        // EffectBatch carries these out.
+        Effect.Persist or Effect.Send or Effect.Fetch or Effect.DropEntries or Effect.RoleChanged or Effect.ConfigurationChanged => false,
+
+        // The replica deals with these itself.
+        Effect.Commit or Effect.ReadReady or Effect.ReadFailed => false,
+    };
+
+    /// <summary>Carries out an effect that is about a snapshot.</summary>
+    public static void Carry(LoopServices services, HostedReplica hosted, Effect effect)
     {
         switch (effect)
         {
             case Effect.ReadStream read:
                 services.Outgoing.Read(hosted, read);
-                return true;
+                break;
             case Effect.CloseStream close:
                 services.Outgoing.Close(hosted, close.Id);
-                return true;
+                break;
             case Effect.ImportChunk chunk:
                 services.Incoming.Import(hosted, chunk);
-                return true;
+                break;
             case Effect.EndImport:
                 services.Incoming.End(hosted);
-                return true;
+                break;
             case Effect.ReadSnapshot read:
                 services.Snapshots.Read(hosted, read);
-                return true;
+                break;
             case Effect.StoreSnapshot store:
                 services.Snapshots.Store(hosted, store);
-                return true;
+                break;
             case Effect.DropSnapshot drop:
                 services.Snapshots.Drop(hosted, drop.Snapshot);
-                return true;
-            default:
-                return false;
+                break;
         }
     }
 

@@ -27,7 +27,7 @@ internal sealed class ScriptRequest(Command command)
 }
 
 /// <summary>What a stage says about a write that arrives.</summary>
-internal abstract record Verdict
+internal closed record Verdict
 {
     /// <summary>The write goes on to the next stage.</summary>
     public static Verdict Pass { get; } = new Passed();

@@ -53,12 +53,8 @@ internal sealed class EpochLeadership(Term term)
 internal readonly record struct HeartbeatRound(ulong Number, Instant At, IReadOnlyList<NodeId> Silent);
 
 /// <summary>The one thing that a leader has under way. While it is idle, the applied state alone decides the next step.</summary>
-internal abstract record EpochWork
+internal closed record EpochWork
 {
-    private EpochWork()
-    {
-    }
-
     public static EpochWork None { get; } = new Idle();
 
     public sealed record Idle : EpochWork;

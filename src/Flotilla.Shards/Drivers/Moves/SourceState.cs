@@ -8,7 +8,7 @@ namespace Flotilla.Shards.Drivers.Moves;
 /// stage, and each case holds only the data that its stage needs. A move may take several <em>attempts</em>; each begins with an offer to
 /// the target, and sends the records in numbered <em>chunks</em>.
 /// </summary>
-internal abstract record SourceState
+internal closed record SourceState
 {
     private SourceState(MoveStage stage) => Stage = stage;
 
@@ -19,7 +19,7 @@ internal abstract record SourceState
     public sealed record Offering(IReadOnlyList<UInt128>? Staged = null) : SourceState(MoveStage.Offering);
 
     /// <summary>The stages in which the attempt is transferring data, and so has a <see cref="Moves.Copy"/>.</summary>
-    public abstract record Sending(Copy Copy, MoveStage Stage) : SourceState(Stage);
+    public closed record Sending(Copy Copy, MoveStage Stage) : SourceState(Stage);
 
     public sealed record Comparing(Copy Copy, IReadOnlyList<UInt128> Staged) : Sending(Copy, MoveStage.Comparing);
 
@@ -87,12 +87,8 @@ internal sealed class Copy(MoveContent content, MoveRounds rounds)
 /// Whether the source still serves the slots, and since when it waits for progress. Frozen slots occur with every
 /// <see cref="SourceState"/>: a new leader, or a new attempt, offers them again.
 /// </summary>
-internal abstract record SourceSlots
+internal closed record SourceSlots
 {
-    private SourceSlots()
-    {
-    }
-
     /// <param name="Progress">How far the move had come when it last made progress.</param>
     /// <param name="ProgressAt">When that was.</param>
     public sealed record Served((MoveStage Stage, uint Sent, int Unacknowledged, long Visited, int Rounds) Progress, Instant ProgressAt)

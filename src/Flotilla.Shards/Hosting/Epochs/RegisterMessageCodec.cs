@@ -41,78 +41,24 @@ public static class RegisterMessageCodec
     public static byte[] Encode(RegisterMessage message)
     {
         ArgumentNullException.ThrowIfNull(message);
-        switch (message)
+        return message switch
         {
-            case Query m:
-                var query = BeginMessage(1, m, m.Question, 64 + m.Key.Length);
-                query.Bytes(m.Key.Span);
-                query.Flag(m.WantsItem);
-                query.Stamp(m.Above);
-                return query.ToArray();
-            case QueryReply m:
-                var reply = BeginMessage(m.NoSpace ? (byte)15 : (byte)2, m, m.Question, 128 + (m.Item?.Cost ?? 0));
-                reply.Stamp(m.Stamp);
-                reply.Flag(m.Item is not null);
-                if (m.Item is { } item)
-                {
-                    reply.Item(in item);
-                }
-
-                return reply.ToArray();
-            case Store m:
-                var store = BeginMessage(m.ForRead ? (byte)16 : (byte)3, m, m.Question, 128 + m.Item.Cost);
-                store.Item(m.Item);
-                return store.ToArray();
-            case Stored m:
-                return BeginMessage(4, m, m.Question, 32).ToArray();
-            case Spread m:
-                var spread = BeginMessage(5, m, m.Question, RegisterEncoding.CostOf(m.Items));
-                spread.Items(m.Items);
-                return spread.ToArray();
-            case SpreadReply m:
-                return BeginMessage(6, m, m.Question, 32).ToArray();
-            case Compare m:
-                return Encode(m);
-            case CompareReply m:
-                return Encode(m);
-            case Page m:
-                return Encode(m);
-            case PageReply m:
-                return Encode(m);
-            case MergeQuery { Known: null } m:
-                var fullQuery = BeginMessage(11, m, m.Question, 32 + m.After.Length);
-                fullQuery.Bytes(m.After.Span);
-                return fullQuery.ToArray();
-            case MergeQuery { Known: { } known } m:
-                var capacity = 48 + m.After.Length + known.Through.Length + (StretchDigests.Groups * 16);
-                var partialQuery = BeginMessage(17, m, m.Question, capacity);
-                partialQuery.Bytes(m.After.Span);
-                partialQuery.Bytes(known.Through.Span);
-                foreach (var sum in known.Sums)
-                {
-                    partialQuery.UInt128(sum);
-                }
-
-                return partialQuery.ToArray();
-            case MergeReply m:
-                var mergeReply = BeginMessage(12, m, m.Question, RegisterEncoding.CostOf(m.Items));
-                mergeReply.Flag(m.IsLast);
-                mergeReply.Items(m.Items);
-                return mergeReply.ToArray();
-            case RangeQuery m:
-                var range = BeginMessage(13, m, m.Question, 48 + m.From.Length + m.Prefix.Length);
-                range.Bytes(m.From.Span);
-                range.Bytes(m.Prefix.Span);
-                range.Varint((uint)m.Limit);
-                return range.ToArray();
-            case RangeReply m:
-                var rangeReply = BeginMessage(14, m, m.Question, RegisterEncoding.CostOf(m.Items));
-                rangeReply.Flag(m.IsLast);
-                rangeReply.Items(m.Items);
-                return rangeReply.ToArray();
-            default:
-                throw new InvalidOperationException($"{message.GetType().Name} is not encoded.");
-        }
+            Query m => Encode(m),
+            QueryReply m => Encode(m),
+            Store m => Encode(m),
+            Stored m => BeginMessage(4, m, m.Question, 32).ToArray(),
+            Spread m => Encode(m),
+            SpreadReply m => BeginMessage(6, m, m.Question, 32).ToArray(),
+            Compare m => Encode(m),
+            CompareReply m => Encode(m),
+            Page m => Encode(m),
+            PageReply m => Encode(m),
+            MergeQuery { Known: null } m => Encode(m),
+            MergeQuery m => EncodePartial(m),
+            MergeReply m => Encode(m),
+            RangeQuery m => Encode(m),
+            RangeReply m => Encode(m),
+        };
     }
 
     /// <summary>Decodes a message. Its contents are slices of <paramref name="bytes"/>, which must never change.</summary>
@@ -155,6 +101,89 @@ public static class RegisterMessageCodec
         writer.Varint(question.Boot);
         writer.Varint(question.Number);
         return writer;
+    }
+
+    private static byte[] Encode(Query m)
+    {
+        var query = BeginMessage(1, m, m.Question, 64 + m.Key.Length);
+        query.Bytes(m.Key.Span);
+        query.Flag(m.WantsItem);
+        query.Stamp(m.Above);
+        return query.ToArray();
+    }
+
+    private static byte[] Encode(QueryReply m)
+    {
+        var reply = BeginMessage(m.NoSpace ? (byte)15 : (byte)2, m, m.Question, 128 + (m.Item?.Cost ?? 0));
+        reply.Stamp(m.Stamp);
+        reply.Flag(m.Item is not null);
+        if (m.Item is { } item)
+        {
+            reply.Item(in item);
+        }
+
+        return reply.ToArray();
+    }
+
+    private static byte[] Encode(Store m)
+    {
+        var store = BeginMessage(m.ForRead ? (byte)16 : (byte)3, m, m.Question, 128 + m.Item.Cost);
+        store.Item(m.Item);
+        return store.ToArray();
+    }
+
+    private static byte[] Encode(Spread m)
+    {
+        var spread = BeginMessage(5, m, m.Question, RegisterEncoding.CostOf(m.Items));
+        spread.Items(m.Items);
+        return spread.ToArray();
+    }
+
+    private static byte[] Encode(MergeQuery m)
+    {
+        var fullQuery = BeginMessage(11, m, m.Question, 32 + m.After.Length);
+        fullQuery.Bytes(m.After.Span);
+        return fullQuery.ToArray();
+    }
+
+    private static byte[] EncodePartial(MergeQuery m)
+    {
+        var known = m.Known!;
+        var capacity = 48 + m.After.Length + known.Through.Length + (StretchDigests.Groups * 16);
+        var partialQuery = BeginMessage(17, m, m.Question, capacity);
+        partialQuery.Bytes(m.After.Span);
+        partialQuery.Bytes(known.Through.Span);
+        foreach (var sum in known.Sums)
+        {
+            partialQuery.UInt128(sum);
+        }
+
+        return partialQuery.ToArray();
+    }
+
+    private static byte[] Encode(MergeReply m)
+    {
+        var mergeReply = BeginMessage(12, m, m.Question, RegisterEncoding.CostOf(m.Items));
+        mergeReply.Flag(m.IsLast);
+        mergeReply.Items(m.Items);
+        return mergeReply.ToArray();
+    }
+
+    private static byte[] Encode(RangeQuery m)
+    {
+        var range = BeginMessage(13, m, m.Question, 48 + m.From.Length + m.Prefix.Length);
+        range.Bytes(m.From.Span);
+        range.Bytes(m.Prefix.Span);
+        range.Varint((uint)m.Limit);
+        return range.ToArray();
+    }
+
+    private static byte[] Encode(RangeReply m)
+    {
+        var rangeReply = BeginMessage(14, m, m.Question, RegisterEncoding.CostOf(m.Items));
+        rangeReply.Flag(m.IsLast);
+        rangeReply.Items(m.Items);
+        return rangeReply.ToArray();
     }
 
     private static byte[] Encode(Compare m)

@@ -14,7 +14,7 @@ namespace Flotilla.Shards.Hosting.Moves;
 /// </summary>
 /// <param name="Id">The move.</param>
 /// <param name="From">The shard that sends the message, and gets the answers.</param>
-public abstract record MoveMessage(MoveId Id, ShardId From)
+public closed record MoveMessage(MoveId Id, ShardId From)
 {
     /// <summary>Source: start to receive these slots, or start again with this attempt.</summary>
     public sealed record Offer(MoveId Id, ShardId From, MoveAttempt Attempt, SlotEpochs Slots, IReadOnlyList<SlotSet> Lineages)

@@ -36,26 +36,23 @@ public static class MoveMessageCodec
     {
         ArgumentNullException.ThrowIfNull(message);
         var writer = new EncodedWriter(message is MoveMessage.Data { Items.Length: var length } ? length + 64 : 128);
+        WriteHead(writer, KindOf(message), message);
         switch (message)
         {
             case MoveMessage.Offer m:
-                WriteHead(writer, 1, m);
                 writer.Attempt(m.Attempt);
                 writer.Slots(m.Slots);
                 writer.Sets(m.Lineages);
                 break;
             case MoveMessage.Data m:
-                WriteHead(writer, 2, m);
                 writer.Attempt(m.Attempt);
                 writer.Varint(m.Number);
                 writer.Bytes(m.Items.Span);
                 break;
             case MoveMessage.Ready m:
-                WriteHead(writer, 3, m);
                 writer.Attempt(m.Attempt);
                 break;
             case MoveMessage.Decide m:
-                WriteHead(writer, KindOf(m), m);
                 writer.Attempt(m.Attempt);
                 writer.Varint(m.Chunks);
                 writer.UInt128(m.Digest);
@@ -67,15 +64,12 @@ public static class MoveMessageCodec
                 }
 
                 break;
-            case MoveMessage.GiveUp m:
-                WriteHead(writer, 5, m);
+            case MoveMessage.GiveUp:
                 break;
             case MoveMessage.Over m:
-                WriteHead(writer, 6, m);
                 writer.Varint(m.Floor.Value);
                 break;
             case MoveMessage.Answer m:
-                WriteHead(writer, KindOf(m), m);
                 writer.Byte((byte)m.State);
                 writer.Attempt(m.Attempt);
                 writer.Varint(m.Chunks);
@@ -153,6 +147,17 @@ public static class MoveMessageCodec
         { Clock: null } => 9,
         { RequestsPause: false } => 10,
         _ => 11,
+    };
+
+    private static byte KindOf(MoveMessage message) => message switch
+    {
+        MoveMessage.Offer => 1,
+        MoveMessage.Data => 2,
+        MoveMessage.Ready => 3,
+        MoveMessage.Decide m => KindOf(m),
+        MoveMessage.GiveUp => 5,
+        MoveMessage.Over => 6,
+        MoveMessage.Answer m => KindOf(m),
     };
 
     private static void WriteHead(EncodedWriter writer, byte kind, MoveMessage message)

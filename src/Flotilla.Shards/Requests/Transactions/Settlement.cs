@@ -22,7 +22,7 @@ namespace Flotilla.Shards.Requests.Transactions;
 /// </code>
 /// </remarks>
 /// <param name="Group">The group of the destination shard. No other shard accepts the settlement.</param>
-public abstract record Settlement(GroupId Group)
+public closed record Settlement(GroupId Group)
 {
     /// <summary>The maximum number of attempts that senders put into one settlement.</summary>
     public const int MaxAttempts = 2048;

@@ -56,33 +56,36 @@ public static class EpochStepCodec
         var initialCapacity = step is EpochStep.Merge merge ? RegisterEncoding.CostOf(merge.Items) : 128;
         var writer = new EncodedWriter(initialCapacity);
         writer.Byte(Format);
+        writer.Byte(step switch
+        {
+            EpochStep.Open => OpenTag,
+            EpochStep.Seal => SealTag,
+            EpochStep.Merge { Lost.Count: 0 } => MergeTag,
+            EpochStep.Merge => MergeWithLostVotersTag,
+            EpochStep.Reopen => ReopenTag,
+        });
         switch (step)
         {
             case EpochStep.Open s:
-                writer.Byte(OpenTag);
                 writer.Varint(configuration.Value);
                 writer.Byte((byte)s.Kind);
                 writer.Voters(s.Voters);
                 break;
             case EpochStep.Seal s:
-                writer.Byte(SealTag);
                 writer.Epoch(s.Epoch);
                 writer.Mode(s.Next);
                 break;
             case EpochStep.Merge { Lost.Count: 0 } s:
-                writer.Byte(MergeTag);
                 writer.Epoch(s.Epoch);
                 writer.Flag(s.IsLast);
                 writer.Items(s.Items);
                 break;
             case EpochStep.Merge s:
-                writer.Byte(MergeWithLostVotersTag);
                 writer.Epoch(s.Epoch);
                 writer.Voters(s.Lost);
                 writer.Items(s.Items);
                 break;
             case EpochStep.Reopen s:
-                writer.Byte(ReopenTag);
                 writer.Epoch(s.Epoch);
                 break;
             default:

@@ -103,7 +103,8 @@ internal sealed class MoveRules(
             ShardLogEntry.Bookmark s => KeepBookmark(s, index),
             ShardLogEntry.SetInSync { IsIn: true } s => ownership.OutOfSync.Remove(s.Node),
             ShardLogEntry.SetInSync s => ownership.NeedsAllInSync && ownership.OutOfSync.Add(s.Node),
-            _ => throw new InvalidOperationException($"The codec let {step.GetType().Name} through."),
+            ShardLogEntry.SetAccess or ShardLogEntry.Renew or ShardLogEntry.Hold or ShardLogEntry.SetOffset or ShardLogEntry.Evict
+                or ShardLogEntry.RecoveryStep => throw new InvalidOperationException($"ShardSteps applies {step.GetType().Name} itself."),
         };
         if (hadEffect)
         {

@@ -3,7 +3,7 @@
 #
 #   scripts/pack.sh [--compare] [--no-build]
 #
-# --compare builds the last release, and compares the client and the contracts with it: a change that breaks a program is an error.
+# --compare packs the client and the contracts of the last release, and compares them: a change that breaks a program is an error.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1 NameCommit=true
@@ -19,19 +19,22 @@ for option; do
 done
 
 pack_last_release() {
-    local program source
+    local source=$baseline/source
     if ! git cat-file -e "$released" 2> /dev/null; then
         echo "skipped: needs the commit $released to compare the packages with: take a clone; in a shallow one, git fetch --unshallow" >&2
         return
     fi
 
     echo "packing the release $released, to compare with"
-    program=$(scripts/shared/build-release.sh "$released")
-    source=${program%/src/*}
+    rm -rf "$baseline" && mkdir -p "$source"
+    git archive "$released" | tar x -C "$source" --exclude=global.json
     echo '<Solution><Project Path="src/Flotilla.Contracts/Flotilla.Contracts.csproj" />
         <Project Path="src/Flotilla.Client/Flotilla.Client.csproj" /></Solution>' > "$source/released.slnx"
-    dotnet pack "$source/released.slnx" -v quiet --no-build -p:PackageOutputPath="$baseline" \
-        -p:GenerateDocumentationFile=false -p:PackageVersion=0.0.0 -nodeReuse:false
+
+    # Packages are compared only within one target framework, so the release is built for the present one.
+    echo '<Project><PropertyGroup><TargetFramework>net11.0</TargetFramework></PropertyGroup></Project>' > "$source/framework.props"
+    dotnet pack "$source/released.slnx" -v quiet -p:CustomAfterDirectoryBuildProps="$source/framework.props" -p:PackageVersion=0.0.0 \
+        -p:PackageOutputPath="$baseline" -p:RunAnalyzers=false -p:GenerateDocumentationFile=false -nodeReuse:false
     touch "$baseline/done"
 }
 

@@ -3,6 +3,7 @@ using Flotilla.Backup.Rebuild;
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
 using Flotilla.Redis;
+using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Cli.FromRedis;
 
@@ -14,9 +15,6 @@ namespace Flotilla.Cli.FromRedis;
 /// <param name="Caches">The quotas that may evict copied records.</param>
 internal sealed record TargetState(StatusDocument Status, IReadOnlyList<QuotaDocument> Caches)
 {
-    // A recovery raises the term of a shard by more than this (Raft.Recovery.cs), and an election by one.
-    private const ulong RecoveryTerms = 1 << 20;
-
     /// <summary>Names a shard that can lose acknowledged writes; null if there is none.</summary>
     public string? AsyncShard => Status.Shards.FirstOrDefault(static shard => shard.Mode is "async") is { } shard
         ? $"shard {shard.Id} of Flotilla is in the mode async, which can lose acknowledged writes"
@@ -70,7 +68,7 @@ internal sealed record TargetState(StatusDocument Status, IReadOnlyList<QuotaDoc
         foreach (var shard in Status.Shards)
         {
             var before = earlier.Status.Shards.FirstOrDefault(other => other.Id == shard.Id);
-            if (shard.Term > (before?.Term ?? 0) + RecoveryTerms)
+            if (shard.Term > (before?.Term ?? 0) + DescriptorVersion.RecoveryTerms)
             {
                 return $"shard {shard.Id} of Flotilla was recovered from a surviving replica";
             }

@@ -37,6 +37,7 @@ internal sealed class ShellNetwork
             FirstNodes = firstNodes,
         };
         Transport.Guard.DirectoryOf = Cluster.DirectoryOf;
+        Transport.Guard.Level = () => Cluster.Level;
     }
 
     /// <summary>The streams to other processes.</summary>

@@ -26,6 +26,9 @@ internal sealed class ClusterGuard
     /// <summary>The data directory with which the cluster knows a node; none if this process has not heard of the node.</summary>
     public Func<NodeId, Incarnation> DirectoryOf { get; set; } = static _ => default;
 
+    /// <summary>The cluster's format level, as far as this process knows it.</summary>
+    public Func<int> Level { get; set; } = static () => FormatLevel.First;
+
     /// <summary>
     /// The node from whose status a router learned of the cluster. A router takes its bootstrap id only from this node, since a second
     /// bootstrap may answer at the other addresses. None if any node will do.
@@ -97,7 +100,7 @@ internal sealed class ClusterGuard
         // A node without a bootstrap id may be a member whose data directory this process has not heard of yet, so it may try again.
         if (remote.AssignedBootstrapId == 0 && DirectoryOf(remote.Node).IsNone)
         {
-            throw remote.Release.RefusalAt(FormatLevel.BootstrapIds) is { } refusal
+            throw remote.Release.RefusalAt(Math.Max(Level(), FormatLevel.BootstrapIds)) is { } refusal
                 ? new HandshakeException($"node {remote.Node} {refusal}")
                 : new NotYetException($"node {remote.Node} has no bootstrap id, and {self.Node} does not know its data directory yet");
         }

@@ -1,3 +1,4 @@
+using System.Text;
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
 using Flotilla.Node.Tests.Clusters;
@@ -16,6 +17,7 @@ namespace Flotilla.Node.Tests;
 public sealed class RecoveredSlotsTests
 {
     private const int Keys = 40;
+    private static readonly ShardId Source = new(1);
     private static readonly ShardId Target = new(2);
 
     [SimulatedFact, Trait("Hazard", "72")]
@@ -45,9 +47,9 @@ public sealed class RecoveredSlotsTests
         await survivor.Changes.RecoverAsync(Target, confirmed: true, ChangeTimeout).EndsAsync(ChangeCode.NeedsUpgrade, "upgrade finish");
 
         await survivor.Changes.FinishUpgradeAsync(ChangeTimeout).IsDoneAsync();
-        var dryRun = await survivor.Changes.RecoverAsync(new ShardId(1), confirmed: false, ChangeTimeout);
+        var dryRun = await survivor.Changes.RecoverAsync(Source, confirmed: false, ChangeTimeout);
         Assert.StartsWith("8550 of 16384 slots have no surviving copy", Assert.Single(dryRun.Warnings));
-        await survivor.Changes.RecoverAsync(new ShardId(1), confirmed: true, ChangeTimeout).IsDoneAsync();
+        await survivor.Changes.RecoverAsync(Source, confirmed: true, ChangeTimeout).IsDoneAsync();
         await AllKeysGetHigherVersionsAsync(survivor, before);
         await cluster.AllSeeAsync(1, static status => status.SlotsWithoutOwner == 0, "all slots have an owner");
     }
@@ -55,22 +57,48 @@ public sealed class RecoveredSlotsTests
     [SimulatedFact]
     public async Task A_removed_shard_comes_back_if_its_lagging_replica_has_the_only_copy()
     {
-        // The survivor also misses the removal of shard 1, and only n1, n2 or n3 can tell it of that.
         var (cluster, survivor) = await BeforeTheMovesAsync(FormatLevel.Newest);
-        var witness = cluster.Nodes().First(node => node != survivor);
-        await survivor.StopAsync();
-        await witness.Changes.RemoveShardAsync(new ShardId(1), ChangeTimeout);
-        await Claim.WithinAsync(30, () => witness.Gateway.Status.Shards is [_] && !witness.Replicas.Any(), "shard 1 is deleted");
-        await Claim.PassAsync(1);
-        await cluster.InTurnAsync(static node => node.KillAsync(), 3, 4);
-        await survivor.StartAsync();
-        await Claim.PassAsync(20);
-
+        var witness = await RemoveTheSourceAndLoseAsync(cluster, survivor);
         var dryRun = await survivor.Changes.RecoverAsync(Target, confirmed: false, ChangeTimeout);
         Assert.StartsWith("16384 of 16384 slots continue from the survivor of shard 1", Assert.Single(dryRun.Warnings));
         await survivor.Changes.RecoverAsync(Target, confirmed: true, TimeSpan.FromSeconds(5)).IsDoneAsync();
         Assert.True(await witness.Gateway.HasKeysAsync(Keys, "old"));
         await cluster.AllSeeAsync(10, static status => status.Shards is [{ Shard.Value: 2 }], "shard 1 has retired again");
+        Assert.True(await witness.Gateway.HasKeysAsync(Keys, "old"));
+    }
+
+    [SimulatedFact]
+    public async Task A_shard_that_is_only_down_keeps_the_slots_that_moved_to_it_unseen()
+    {
+        var (cluster, survivor) = await BeforeTheMovesAsync(FormatLevel.Newest);
+        await MoveAndLoseAsync(cluster, survivor, alsoLost: [.. cluster.Nodes().Take(3).Where(node => node != survivor)]);
+        var dryRun = await survivor.Changes.RecoverAsync(Source, confirmed: false, ChangeTimeout);
+        Assert.EndsWith("start them first: n4, n5.", dryRun.Warnings[^1]);
+        var recovered = await survivor.Changes.RecoverAsync(Source, confirmed: true, ChangeTimeout).IsDoneAsync();
+        Assert.Contains("16384 slots that may have moved to them are not served", Assert.Single(recovered.Warnings));
+        await survivor.Changes.RecoverAsync(Source, confirmed: false, ChangeTimeout).EndsAsync(ChangeCode.Refused, "is not finished");
+
+        await cluster.InTurnAsync(static node => node.StartAsync(), 3, 4);
+        await Claim.WithinAsync(
+            10, () => survivor.Gateway.Status.Shards.Select(SlotsOf).SequenceEqual([16384 - 8550, 8550]), "each slot has one owner");
+        await Claim.PassAsync(1);
+        foreach (var key in Enumerable.Range(0, Keys).Select(static key => $"k{key}"))
+        {
+            var slot = Slot.Of(Encoding.UTF8.GetBytes(key)).Value;
+            var hasMoved = survivor.Gateway.Status.Shards[1].Ranges.Any(range => range.First <= slot && slot <= range.Last);
+            Assert.Equal(hasMoved ? "new" : "old", await survivor.Gateway.ReadAsync(key));
+        }
+    }
+
+    [SimulatedFact]
+    public async Task A_shard_that_retired_before_the_upgrade_comes_back_for_the_only_copy()
+    {
+        var (cluster, survivor) = await BeforeTheMovesAsync(FormatLevel.SlotRepair - 1);
+        var witness = await RemoveTheSourceAndLoseAsync(cluster, survivor);
+        await survivor.Changes.RecoverAsync(Target, confirmed: true, ChangeTimeout).IsDoneAsync();
+        await Claim.PassAsync(11);
+        await survivor.Changes.FinishUpgradeAsync(ChangeTimeout).IsDoneAsync();
+        await survivor.Changes.RecoverAsync(Target, confirmed: true, TimeSpan.FromSeconds(5)).IsDoneAsync();
         Assert.True(await witness.Gateway.HasKeysAsync(Keys, "old"));
     }
 
@@ -105,16 +133,32 @@ public sealed class RecoveredSlotsTests
         return (cluster, cluster.Nodes().Single(node => node.Options.NodeId == third));
     }
 
+    // The survivor also misses the removal of shard 1. Returns a node that can tell it of that.
+    private static async Task<WholeNode> RemoveTheSourceAndLoseAsync(SimulatedCluster cluster, WholeNode survivor)
+    {
+        var witness = cluster.Nodes().First(node => node != survivor);
+        await survivor.StopAsync();
+        await witness.Changes.RemoveShardAsync(Source, ChangeTimeout);
+        await Claim.WithinAsync(30, () => witness.Gateway.Status.Shards is [_] && !witness.Replicas.Any(), "shard 1 is deleted");
+        await Claim.PassAsync(1);
+        await cluster.InTurnAsync(static node => node.KillAsync(), 3, 4);
+        await survivor.StartAsync();
+        await Claim.PassAsync(20);
+        return witness;
+    }
+
+    private static int SlotsOf(ShardStatus shard) => shard.Ranges.Sum(static range => range.Last - range.First + 1);
+
     // Returns the versions that the keys have had at last.
-    private static async Task<RecordVersion[]> MoveAndLoseAsync(SimulatedCluster cluster, WholeNode third)
+    private static async Task<RecordVersion[]> MoveAndLoseAsync(SimulatedCluster cluster, WholeNode third, params WholeNode[] alsoLost)
     {
         await third.StopAsync();
         await cluster[3].Changes.SetRingAsync(version: null, isPaused: false, ChangeTimeout).IsDoneAsync();
-        await cluster.AllSeeAsync(
-            10, static status => status.Shards[1].Ranges.Sum(static range => range.Last - range.First + 1) == 8550, "the slots have moved");
+        await cluster.AllSeeAsync(10, static status => SlotsOf(status.Shards[1]) == 8550, "the slots have moved");
         await Claim.PassAsync(1);
         var versions = await PutAllAsync(cluster[3]);
         await cluster.InTurnAsync(static node => node.KillAsync(), 3, 4);
+        await Task.WhenAll(alsoLost.Select(static node => node.KillAsync()));
         await third.StartAsync();
         await Claim.PassAsync(2);
         return versions;

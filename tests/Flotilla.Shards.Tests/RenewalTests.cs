@@ -180,6 +180,22 @@ public sealed class RenewalTests
     }
 
     [Fact]
+    public void A_recovery_renames_a_doubtful_write_that_a_doubtful_renewal_follows()
+    {
+        var log = new LogOf();
+        Configure(log, FormatLevel.RenewedSlots, new Term(1));
+        var written = log.One(NowMs, Put("k")).Version;
+        Assert.True(log.Step(NowMs, new ShardLogEntry.Renew(0, 5)));
+        Assert.True(log.Machine.Ownership.Slots[Slot.Of("k"u8)].Value > written.SlotEpoch);
+
+        var node = new NodeId("n1");
+        var alone = ConfigurationCodec.Encode(Configuration.Genesis([node], FormatLevel.RenewedSlots).Recovering(node, new LogIndex(1)));
+        log.Apply(new Entry(log.Machine.LastApplied.Next, new Term(RecoveryTerm), EntryKind.Configuration, alone), null);
+        Assert.True(log.Machine.Records.TryGet("k"u8, out var record));
+        Assert.Equal(log.Machine.Renewal.Renamed(written), record.Version);
+    }
+
+    [Fact]
     public void Earlier_releases_that_apply_the_same_log_renew_nothing()
     {
         var log = new LogOf();

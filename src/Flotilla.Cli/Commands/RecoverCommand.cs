@@ -10,6 +10,7 @@ namespace Flotilla.Cli.Commands;
 internal sealed class RecoverCommand : CliCommand
 {
     private static readonly TimeSpan WaitTimeout = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(500);
 
     private static readonly Flag<int> Shard = new("--shard", "N", "The shard that has lost its majority", Readers.Number(1, 1_000_000));
     private static readonly Toggle AllShards =
@@ -28,7 +29,7 @@ internal sealed class RecoverCommand : CliCommand
             "flotilla recover --shard 2", "shows what would be lost, and asks for confirmation",
             "flotilla recover --all-shards --yes", "recovers every shard that has no leader, without asking")
     {
-        Use(Shard, AllShards, Discard, Yes);
+        Use(Shard, AllShards, Discard, Yes, ChangeRun.Wait);
         Use(CommonFlags.Client);
     }
 
@@ -72,7 +73,7 @@ internal sealed class RecoverCommand : CliCommand
 
         // Check all shards before changing any. A shard that can't be recovered does not stop the others.
         (int Shard, string? Plan)[] withoutPlans = [.. shards.Select(static shard => (shard, (string?)null))];
-        var (recoverable, checkExit) = await RequestForEachAsync(invocation, client, withoutPlans, confirm: false);
+        var (recoverable, _, checkExit) = await RequestForEachAsync(invocation, client, withoutPlans, confirm: false);
         if (recoverable.Count == 0)
         {
             return checkExit;
@@ -83,7 +84,15 @@ internal sealed class RecoverCommand : CliCommand
             return ExitCode.Failed;
         }
 
-        var (recovered, recoveryExit) = await RequestForEachAsync(invocation, client, recoverable, confirm: true);
+        var (recovered, isDone, recoveryExit) = await RequestForEachAsync(invocation, client, recoverable, confirm: true);
+        if (!isDone && !await WaitForRepairAsync(invocation, client, [.. recovered.Select(static one => one.Shard)]))
+        {
+            await shell.Err.WriteLineAsync(
+                $"not done after {Readers.Show(invocation.Get(ChangeRun.Wait))}: "
+                + "the recovery continues by itself, and flotilla status says what it waits for");
+            return ExitCode.Unavailable;
+        }
+
         var exit = recoveryExit != ExitCode.Done ? recoveryExit : checkExit;
 
         // The exit code for "unavailable" promises that nothing was changed.
@@ -100,22 +109,47 @@ internal sealed class RecoverCommand : CliCommand
             return [.. leaderless.Select(static shard => shard.Id)];
         }
 
-        // The recovery of any shard also repairs slots without an owner. Its dry run is refused if there are none.
-        var dryRun = await client.RecoverAsync(first.Id, confirm: false, WaitTimeout, stop);
-        return dryRun.Error?.Code == "bad_request" ? [] : [first.Id];
+        return await NeedsRepairAsync(client, first.Id, stop) ? [first.Id] : [];
+    }
+
+    // The recovery of a shard that has a leader repairs the slots of the whole cluster. Its dry run is refused if they need no repair.
+    private static async Task<bool> NeedsRepairAsync(FlotillaClient client, int shard, CancellationToken stop) =>
+        (await client.RecoverAsync(shard, confirm: false, WaitTimeout, stop)).Error?.Code != "bad_request";
+
+    // Returns false if the time is up. It sends only dry runs, because a second confirmation could recover a shard again.
+    private static async Task<bool> WaitForRepairAsync(Invocation invocation, FlotillaClient client, int[] recovered)
+    {
+        var shell = invocation.Shell;
+        var started = shell.Time.GetTimestamp();
+        while (shell.Time.GetElapsedTime(started) < invocation.Get(ChangeRun.Wait))
+        {
+            var shards = (await client.ConfigAsync(shell.Stop)).Document?.Shards ?? [];
+            var allLead = shards.All(shard => shard.Leader is not null || !recovered.Contains(shard.Id));
+            var withLeader = shards.FirstOrDefault(static shard => shard.Leader is not null);
+            if (allLead && withLeader is not null && !await NeedsRepairAsync(client, withLeader.Id, shell.Stop))
+            {
+                await shell.Out.WriteLineAsync("The slots are repaired.");
+                return true;
+            }
+
+            await Task.Delay(PollInterval, shell.Time, shell.Stop);
+        }
+
+        return false;
     }
 
     /// <summary>
     /// Asks what the recovery of each shard would do, or with <paramref name="confirm"/> carries it out. A "plan" is the server's token
     /// for the recovery that it has described; sending it back confirms exactly that recovery. Returns the shards that succeeded, each with
-    /// its plan if the server has sent one, and the exit code for the failures.
+    /// its plan if the server has sent one, whether all of them are done, and the exit code for the failures.
     /// </summary>
-    private static async Task<(List<(int Shard, string? Plan)> Succeeded, int Exit)> RequestForEachAsync(
+    private static async Task<(List<(int Shard, string? Plan)> Succeeded, bool IsDone, int Exit)> RequestForEachAsync(
         Invocation invocation, FlotillaClient client, IReadOnlyList<(int Shard, string? Plan)> shards, bool confirm)
     {
         var shell = invocation.Shell;
         var succeeded = new List<(int Shard, string? Plan)>();
         var exit = ExitCode.Done;
+        var isDone = true;
 
         // Each response describes the slots of the whole cluster, so only the last one is shown.
         IReadOnlyList<string> aboutSlots = [];
@@ -136,6 +170,7 @@ internal sealed class RecoverCommand : CliCommand
             }
 
             succeeded.Add((shard, change.Shards is [var shown] ? shown.Plan : null));
+            isDone &= change.Done;
             aboutSlots = change.Warnings ?? [];
             foreach (var progress in change.Shards)
             {
@@ -148,7 +183,7 @@ internal sealed class RecoverCommand : CliCommand
             await shell.Err.WriteLineAsync(Printable.Field(sentence));
         }
 
-        return (succeeded, exit);
+        return (succeeded, isDone, exit);
 
         ValueTask<DocumentResult<ChangeDocument>> RequestAsync(int shard, string? plan)
         {

@@ -74,6 +74,11 @@ internal sealed record TargetState(StatusDocument Status, IReadOnlyList<QuotaDoc
             }
         }
 
+        if (earlier.Status.Shards.FirstOrDefault(then => !Status.Shards.Any(now => now.Id == then.Id)) is { } gone)
+        {
+            return $"shard {gone.Id} of Flotilla was removed or discarded";
+        }
+
         if (earlier.AsyncShard is not null && AsyncShard is null)
         {
             return "Flotilla was in the mode async, which can lose acknowledged writes";

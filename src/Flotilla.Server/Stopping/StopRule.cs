@@ -70,6 +70,13 @@ internal sealed class StopRule(IReadOnlyList<string> stopping, IReadOnlyDictiona
             return new(shard.Id, string.Join(", and ", reasons), TooFewVoters: false);
         }
 
+        // A node with a nearly full disk follows, but does not lead writes. If the stopping nodes can't either, nothing gets worse.
+        var stopsOneWithSpace = shard.Voters.Any(voter => WouldStop(voter) && latest.TryGetValue(voter, out var node) && !HasLowDisk(node));
+        if (stopsOneWithSpace && usable.TrueForAll(HasLowDisk))
+        {
+            return new(shard.Id, "the disks of all other voters are nearly full, so none of them can lead writes", TooFewVoters: false);
+        }
+
         // One of the remaining voters must be able to lead a majority of them.
         if (usable.Exists(leader => usable.Count(voter => AreConnected(leader, voter)) >= majority))
         {
@@ -98,6 +105,9 @@ internal sealed class StopRule(IReadOnlyList<string> stopping, IReadOnlyDictiona
 
     private static ReplicaDocument? ReplicaOf(RaftStatusDocument node, ShardDocument shard) =>
         node.Shards.FirstOrDefault(replica => replica.Shard == shard.Id);
+
+    private static bool HasLowDisk(RaftStatusDocument node) =>
+        node.Problems?.Any(problem => problem.Kind == StatusKinds.DiskNearlyFull && problem.Node == node.Node) == true;
 
     private static bool NeedsAllInSync(ShardDocument shard) => shard.Mode is "sync" or "chain";
 

@@ -1,4 +1,5 @@
 using Flotilla.Data;
+using Flotilla.Primitives;
 using Flotilla.Raft;
 
 namespace Flotilla.Shards.State;
@@ -14,9 +15,10 @@ internal static class DoubtfulEntries
     {
         // Scans all records in passes, unless all entries are confirmed. `from` is the first key of the next pass; null ends the scan.
         byte[]? from = confirmed < machine.LastApplied ? [] : null;
+        var slots = machine.Level >= FormatLevel.RenewedSlots ? null : machine.Ownership.Slots;
         while (from is not null)
         {
-            var doubtful = new DoubtfulRecords(confirmed, machine.LastApplied, machine.Ownership.Slots);
+            var doubtful = new DoubtfulRecords(confirmed, machine.LastApplied, slots);
             var firstOnDisk = machine.Store.VisitKnown([], from, ref doubtful);
             foreach (var key in doubtful.Keys)
             {

@@ -12,9 +12,10 @@ namespace Flotilla.Shards.State;
 /// <para>A record was written by a doubtful entry if its version has the slot's current epoch, and a counter that is a log index above
 /// <c>after</c> and up to <c>last</c>. No other record matches: writes of the leaderless modes have clock-based counters far above all log
 /// indexes, and records from other shards have earlier slot epochs. The mode epoch is not compared, because a doubtful entry may have
-/// raised it.</para>
+/// raised it. From <see cref="Primitives.FormatLevel.RenewedSlots"/> on, that is also true of the slot epoch, and <c>slots</c> is null. A
+/// record from another shard may then get a new version needlessly, which only fails a compare-and-swap.</para>
 /// </summary>
-internal struct DoubtfulRecords(LogIndex after, LogIndex last, SlotEpochs slots) : IRecordVisitor
+internal struct DoubtfulRecords(LogIndex after, LogIndex last, SlotEpochs? slots) : IRecordVisitor
 {
     private const int RecordsPerPass = 4096;
     private const int BytesPerPass = 1 << 20;
@@ -38,7 +39,7 @@ internal struct DoubtfulRecords(LogIndex after, LogIndex last, SlotEpochs slots)
         }
 
         var isOfDoubtfulEntry = version.Counter > after.Value && version.Counter <= last.Value;
-        if (isOfDoubtfulEntry && version.SlotEpoch == slots[Slot.Of(key)].Value)
+        if (isOfDoubtfulEntry && (slots is null || version.SlotEpoch == slots[Slot.Of(key)].Value))
         {
             Keys.Add(key.ToArray());
             _doubtfulBytes += value.Length;

@@ -46,6 +46,16 @@ public sealed class True_outcomes
     }
 
     [Fact]
+    public async Task A_recovery_whose_slots_are_still_being_repaired_is_no_success()
+    {
+        await using var server = await ScriptedServer.StartAsync();
+        server.Other = static _ => """{"done":false,"shards":[{"shard":1,"done":false}]}""";
+        var result = await RunAsync(server, "recover --shard 1 --yes --wait 1ms");
+        Assert.Equal(5, result.Exit);
+        Assert.Contains("the recovery continues by itself", result.Err, StringComparison.Ordinal);
+    }
+
+    [Fact]
     public async Task A_slow_transfer_to_any_node_does_not_ask_the_next_leader()
     {
         await using var server = await ScriptedServer.StartAsync();

@@ -89,11 +89,18 @@ public sealed class SlotRepairTests
     }
 
     [Fact]
-    public void A_recovered_source_serves_its_other_slots_while_the_target_has_no_leader()
+    public void A_recovered_source_serves_its_other_slots_only_if_no_node_of_the_target_can_return()
     {
         var source = Restart(_history[0].Source, recovers: true);
-        SlotHoldings[] census = [HoldingsOf(0, source), HoldingsOf(1, _history[^1].Target) with { Source = HoldingsSource.Survivor }];
-        var repair = new SlotRepair(census, NoGossip);
+        NodeId[] lost = [new("n2"), new("n3")];
+        SlotHoldings[] census =
+        [
+            SlotHoldingsCodec.Decode(SlotHoldingsCodec.Encode(HoldingsOf(0, source) with { LostNodes = lost })),
+            HoldingsOf(1, _history[^1].Target) with { Source = HoldingsSource.Survivor },
+        ];
+        Assert.False(new SlotRepair(census, NoGossip, absent: [.. lost, new("n4")]).HasWork);
+
+        var repair = new SlotRepair(census, NoGossip, absent: lost);
         Assert.Equal(ResultCode.SlotMoving, source.Get(B("other")).Code);
 
         Apply(source, Assert.IsType<ShardLogEntry.Confirm>(Assert.Single(repair.StepsOf(Keys[0]))));
@@ -110,7 +117,8 @@ public sealed class SlotRepairTests
         Assert.Equal([$"1 of 16384 slots have no surviving copy, and lose all their records: {Moved}."], LossesOf(_history[^1].Source));
 
         IReadOnlyList<string> LossesOf(StateMachine source) => SlotLosses.Of(
-            new SlotRepair([HoldingsOf(0, source), HoldingsOf(1, _history[0].Target) with { Source = HoldingsSource.Survivor }], NoGossip),
+            new SlotRepair(
+                [HoldingsOf(0, source), HoldingsOf(1, _history[0].Target) with { Source = HoldingsSource.Survivor }], NoGossip, absent: []),
             NoGossip,
             discarded: null);
     }
@@ -173,7 +181,8 @@ public sealed class SlotRepairTests
     private static SlotHoldings HoldingsOf(int index, StateMachine shard) =>
         SlotHoldingsCodec.Decode(SlotHoldingsCodec.Encode(SlotHoldings.Of(Keys[index], HoldingsSource.Leader, shard)));
 
-    private static SlotRepair PlanOf(StateMachine[] shards) => new(shards.Select((shard, index) => HoldingsOf(index, shard)), NoGossip);
+    private static SlotRepair PlanOf(StateMachine[] shards) =>
+        new(shards.Select((shard, index) => HoldingsOf(index, shard)), NoGossip, absent: []);
 
     private static void Repair(StateMachine[] shards)
     {

@@ -116,7 +116,7 @@ internal sealed class LostMajority
         }
 
         var census = leaders.ConvertAll(static leader => leader.Replica.Moves.Holdings(HoldingsSource.Leader));
-        var repair = new SlotRepair(census, OwnershipView.Of(GossipTable.Empty));
+        var repair = new SlotRepair(census, OwnershipView.Of(GossipTable.Empty), absent: []);
         foreach (var (leader, holdings) in leaders.Zip(census))
         {
             foreach (var step in repair.StepsOf(holdings.Key))

@@ -83,10 +83,11 @@ internal sealed class RecoverShard(ClusterState cluster, PeerTransport transport
         }
 
         var census = slots.IsPossible ? await slots.CensusAsync(deadline) : null;
-        if (census is not { Repair.HasWork: true })
+        if (!slots.IsPossible || census is { Repair.HasWork: false })
         {
             var code = confirmed ? ChangeCode.Done : ChangeCode.Refused;
-            return AnswerOf(new ShardProgress(route.Shard, code, $"{hasLeader}: there is nothing to recover"));
+            var obstacle = census?.Repair is { IsUnderWay: true, Obstacle: { } text } ? $" in this shard. {text.TrimEnd('.')}" : "";
+            return AnswerOf(new ShardProgress(route.Shard, code, $"{hasLeader}: there is nothing to recover{obstacle}"));
         }
 
         if (confirmed)
@@ -94,8 +95,10 @@ internal sealed class RecoverShard(ClusterState cluster, PeerTransport transport
             return await FinishAsync(route, new ShardProgress(route.Shard, ChangeCode.Done, "recovered the cluster's slots"), deadline);
         }
 
-        var answer = AnswerOf(new ShardProgress(route.Shard, ChangeCode.UnderWay, $"{hasLeader}, but some slots need a repair"));
-        return answer with { Warnings = SlotLosses.Of(census.Repair, census.View, discarded: null) };
+        var need = census is null ? "may need" : "need";
+        var answer = AnswerOf(new ShardProgress(route.Shard, ChangeCode.UnderWay, $"{hasLeader}, but some slots {need} a repair"));
+        var losses = census is null ? [RepairSlots.LossesAreUnknown] : SlotLosses.Of(census.Repair, census.View, discarded: null);
+        return answer with { Warnings = losses };
     }
 
     private async Task<ChangeAnswer> FinishAsync(ShardRoute route, ShardProgress done, Instant deadline)

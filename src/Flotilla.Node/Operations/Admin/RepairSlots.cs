@@ -15,6 +15,10 @@ namespace Flotilla.Node.Operations.Admin;
 /// </summary>
 internal sealed class RepairSlots(ClusterState cluster, PeerCalls calls, Gossip gossip)
 {
+    /// <summary>What a dry run says if it has no census.</summary>
+    public const string LossesAreUnknown =
+        "Which slots lose what is not known yet, because slots are moving or replicas are still applying their logs. Ask again to see it.";
+
     private static readonly PollInterval Interval = new(FirstMs: 10, LongestMs: 100);
 
     /// <summary>Whether the logs can contain the steps of a repair.</summary>
@@ -35,9 +39,17 @@ internal sealed class RepairSlots(ClusterState cluster, PeerCalls calls, Gossip 
     {
         var key = new ShardKey(route.Shard, route.Group.Value);
         var census = await Polling.UntilAsync(() => SlotCensus.TakeAsync(cluster, calls, gossip), HasShard, deadline, Interval);
-        return HasShard(census)
-            ? SlotLosses.Of(census!.Repair, census.View, isDiscarded ? key : null)
-            : ["Which slots lose what is not known yet, because replicas are still applying their logs. Ask again to see it."];
+        if (!HasShard(census))
+        {
+            return [LossesAreUnknown];
+        }
+
+        // The survivors can't know of a shard that was added while they were down.
+        var losses = SlotLosses.Of(census!.Repair, census.View, isDiscarded ? key : null);
+        var others = string.Join(", ", census.Absent.Where(node => !route.Members.Contains(node) && !cluster.IsAlive(node)));
+        return others.Length == 0
+            ? losses
+            : [.. losses, $"These nodes are down too, and may have newer copies of slots. If you can, start them first: {others}."];
 
         bool HasShard(SlotCensus? taken) => taken is not null && (isDiscarded || taken.Shards.Any(shard => shard.Holdings.Key == key));
     }

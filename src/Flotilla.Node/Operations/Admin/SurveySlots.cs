@@ -4,6 +4,8 @@ using Flotilla.Raft;
 using Flotilla.Shards;
 using Flotilla.Shards.Drivers.Recovery;
 using Flotilla.Shards.Hosting;
+using Flotilla.Topology;
+using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Operations.Admin;
@@ -29,11 +31,18 @@ internal sealed record SurveySlots : AdminRequest
         return new HoldingsReply([.. holdings.OfType<SlotHoldings>()]);
     }
 
-    // Null for a replica that takes no part in its shard, or that is still applying its log.
+    // Null for a replica that takes no part in its shard.
     private static async Task<SlotHoldings?> ReadAsync(HostedReplica hosted, TimeSpan timeout)
     {
         var deadline = NodeClock.After(timeout);
-        if (await hosted.RunOnLoopAsync(Read.Begin, otherwise: null, timeout) is not { } read)
+        var notReady = new SlotHoldings(
+            new ShardKey(hosted.Genesis.Shard, hosted.Genesis.Group.Value), HoldingsSource.NotReady, ShardState.Active, SlotEpochs.Empty);
+        if (await hosted.RunOnLoopAsync<Read?>(Read.Begin, otherwise: null, timeout) is not { } read)
+        {
+            return notReady;
+        }
+
+        if (!read.TakesPart)
         {
             return null;
         }
@@ -43,15 +52,18 @@ internal sealed record SurveySlots : AdminRequest
             static isOverOrTimedOut => isOverOrTimedOut,
             deadline,
             PollInterval.Every(5));
-        return await hosted.RunOnLoopAsync((replica, _) => read.Result(replica), otherwise: null, timeout);
+        return await hosted.RunOnLoopAsync((replica, _) => read.Result(replica), otherwise: null, timeout) ?? notReady;
     }
 
     /// <summary>A read of a replica. <paramref name="HeartbeatRound"/> is null if the replica did not lead when the read began.</summary>
-    private sealed record Read(Term Term, LogIndex CommitIndex, ulong? HeartbeatRound)
+    private sealed record Read(bool TakesPart, Term Term, LogIndex CommitIndex, ulong? HeartbeatRound)
     {
-        public static Read? Begin(Replica replica, ClockReading clock) => replica.Raft is { MayRecover: true } raft
-            ? new Read(raft.Term, raft.CommitIndex, raft.Role == Role.Leader ? raft.BeginRound(clock.Now) : null)
-            : null;
+        public static Read Begin(Replica replica, ClockReading clock)
+        {
+            var raft = replica.Raft;
+            var leads = raft is { MayRecover: true, Role: Role.Leader };
+            return new Read(raft.MayRecover, raft.Term, raft.CommitIndex, leads ? raft.BeginRound(clock.Now) : null);
+        }
 
         public bool IsOver(Replica replica) => replica.LastApplied >= CommitIndex && (HeartbeatRound is null || IsLinearizable(replica));
 

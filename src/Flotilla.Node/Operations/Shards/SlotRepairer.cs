@@ -5,6 +5,7 @@ using Flotilla.Node.Network;
 using Flotilla.Node.Operations.Admin;
 using Flotilla.Node.Replicas;
 using Flotilla.Node.Replicas.Loops;
+using Flotilla.Raft;
 using Flotilla.Shards;
 using Flotilla.Shards.Drivers.Recovery;
 using Flotilla.Shards.State;
@@ -23,10 +24,14 @@ internal sealed class SlotRepairer(ClusterState cluster, PeerCalls calls, Gossip
     private static readonly TimeSpan BusyPause = TimeSpan.FromMilliseconds(20);
     private static readonly TimeSpan IdlePause = TimeSpan.FromMilliseconds(250);
 
+    /// <summary>A repair that takes longer than this is reported.</summary>
+    private static readonly TimeSpan UsualTime = TimeSpan.FromSeconds(5);
+
     /// <summary>The retired shards that this node has recovered. Their logs may end before the operator removed them.</summary>
     private readonly HashSet<ShardKey> _revived = [];
 
     private volatile string? _obstacle;
+    private Instant _lateAt = Instant.Never;
 
     /// <summary>Says which shards the repair waits for. Any thread may read it.</summary>
     public IEnumerable<StatusProblem> Problems => _obstacle is { } text
@@ -39,11 +44,15 @@ internal sealed class SlotRepairer(ClusterState cluster, PeerCalls calls, Gossip
         if (!gossip.View.IsRecovering)
         {
             _obstacle = null;
+            _lateAt = Instant.Never;
             return IdlePause;
         }
 
+        _lateAt = Instant.Min(_lateAt, NodeClock.After(UsualTime));
+        var isLate = NodeClock.Now >= _lateAt;
         if (await SlotCensus.TakeAsync(cluster, calls, gossip) is not { Repair: var repair } census)
         {
+            _obstacle ??= isLate ? "The recovery is not finished, because replicas are still applying their logs." : null;
             return BusyPause;
         }
 
@@ -56,9 +65,15 @@ internal sealed class SlotRepairer(ClusterState cluster, PeerCalls calls, Gossip
         }
 
         var hasWork = repair.HasWork;
-        _obstacle = hasWork ? null : repair.Obstacle;
+        _obstacle = repair.Obstacle ?? (hasWork && isLate ? WhyLate(repair) : null);
         return hasWork ? BusyPause : IdlePause;
     }
+
+    private static string WhyLate(SlotRepair repair) =>
+        "The recovery is not finished until these shards have repaired their slots: "
+        + $"{string.Join(", ", repair.Working.Select(static shard => shard.Key.Shard))}. "
+        + $"Until then no slots move, and {repair.UnconfirmedSlots} slots are not served. "
+        + "A shard in the mode async needs all its voters for that, so start or remove those that are down.";
 
     private void Continue(HostedReplica hosted, SlotHoldings holdings, SlotRepair repair)
     {
@@ -74,7 +89,18 @@ internal sealed class SlotRepairer(ClusterState cluster, PeerCalls calls, Gossip
         var steps = mustLeave ? [new ShardLogEntry.SetState(ShardState.Leaving)] : repair.StepsOf(holdings.Key);
         if (steps.Count > 0)
         {
-            hosted.Tell((replica, _) => Propose(replica, holdings, steps));
+            var level = cluster.Level;
+            hosted.Tell((replica, clock) =>
+            {
+                // A shard that retired before the upgrade was finished still has the old level. Its members can read the new one, because
+                // the cluster refuses all processes that can't.
+                if (replica.Raft.Level < level)
+                {
+                    replica.RaiseLevel(level, static _ => true, clock);
+                }
+
+                Propose(replica, holdings, steps);
+            });
         }
     }
 

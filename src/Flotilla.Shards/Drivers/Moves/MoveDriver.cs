@@ -251,7 +251,7 @@ public sealed class MoveDriver
 
         var waitsForMoves = machine.Records.Bytes >= _options.LargeShardBytes && ownership.Leaving.Count > ownership.ToPurge.Count;
         var isAboutToRetire = ownership is { State: ShardState.Leaving, Slots.Count: 0 };
-        return waitsForMoves || isAboutToRetire || ownership.Purge.Intact.Overlaps(SlotsAtRisk);
+        return waitsForMoves || isAboutToRetire || ownership.ToPurge.Overlaps(SlotsAtRisk);
     }
 
     // A purge is throttled like a move, so that clients notice neither.

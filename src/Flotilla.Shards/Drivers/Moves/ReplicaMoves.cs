@@ -131,8 +131,11 @@ public sealed class ReplicaMoves : ReplicaPart
 
     /// <summary>What this replica has of each slot, for the repair after a recovery.</summary>
     /// <param name="source">Whether this replica has just been confirmed as the leader.</param>
-    public SlotHoldings Holdings(HoldingsSource source) =>
-        SlotHoldings.Of(_host.Key, source, Machine) with { LogEnd = new(Raft.Log.LastTerm.Value, Raft.Log.LastIndex.Value) };
+    public SlotHoldings Holdings(HoldingsSource source) => SlotHoldings.Of(_host.Key, source, Machine) with
+    {
+        LogEnd = new(Raft.Log.LastTerm.Value, Raft.Log.LastIndex.Value),
+        LostNodes = [.. Raft.Configuration.Lost],
+    };
 
     /// <summary>The space that the records of a slot take, in bytes.</summary>
     public long BytesOf(Slot slot) => Machine.Store.Counts.BytesOf(slot);

@@ -17,6 +17,9 @@ public enum HoldingsSource : byte
 
     /// <summary>The shard has published them at some time.</summary>
     Gossip = 3,
+
+    /// <summary>A replica has not applied its log yet, so nothing is known.</summary>
+    NotReady = 4,
 }
 
 /// <summary>The kinds of copies of a slot, the best first. The values are on the wire, so they are explicit and append-only.</summary>
@@ -70,6 +73,9 @@ public sealed record SlotHoldings(ShardKey Key, HoldingsSource Source, ShardStat
 
     /// <inheritdoc cref="Ownership.IsRolledBack"/>
     public bool IsRolledBack { get; init; }
+
+    /// <summary>The nodes that the operator has declared lost by recovering the shard.</summary>
+    public IReadOnlyList<NodeId> LostNodes { get; init; } = [];
 
     /// <inheritdoc cref="Ownership.Unconfirmed"/>
     public SlotSet Unconfirmed { get; init; } = SlotSet.Empty;

@@ -1,3 +1,4 @@
+using System.Text;
 using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.State.Moves;
@@ -12,6 +13,7 @@ namespace Flotilla.Shards.Drivers.Recovery;
 /// <code>
 /// holdings = format:u8 (1)  shard  group  source:u8  state:u8  owned:slots  lastTerm  lastIndex  isRolledBack:u8  unconfirmed:set
 ///            highestEpoch  count × (kind:u8  slots  bytesPerSlot)  count × (begin  target  phase:u8  slots)  count × id  count × source
+///            count × lostNode:bytes
 /// </code>
 /// </remarks>
 public static class SlotHoldingsCodec
@@ -51,6 +53,7 @@ public static class SlotHoldingsCodec
         });
         WriteList(to, holdings.Incoming, to.Id);
         WriteList(to, holdings.PastSources, source => to.Varint(source.Value));
+        WriteList(to, holdings.LostNodes, node => to.Bytes(Encoding.UTF8.GetBytes(node.Value)));
         return to.ToArray();
     }
 
@@ -73,6 +76,7 @@ public static class SlotHoldingsCodec
                 ref from, static (ref item) => new HeldMove(item.Index(), GroupOf(ref item), (OutgoingPhase)item.Byte(), item.Slots())),
             Incoming = ReadList(ref from, static (ref item) => item.Id()),
             PastSources = ReadList(ref from, GroupOf),
+            LostNodes = ReadList(ref from, static (ref item) => new NodeId(Encoding.UTF8.GetString(item.Bytes().Span))),
         };
     }
 

@@ -19,9 +19,9 @@ namespace Flotilla.Shards.Drivers.Recovery;
 /// <item><b>At most one shard serves a slot.</b> A shard confirms a slot only if a census that shows its own claim shows no rival: no claim
 /// under the same or a higher epoch, no newer complete copy, and no move that could still create one. Of two shards that claim a slot at
 /// the same time, at least one therefore sees the other.</item>
-/// <item><b>One lost shard does not block the others.</b> With an incomplete census, a shard still confirms the slots without a rival.
-/// All that is known of a shard without a leader counts as a rival: its newest replica, its last descriptor, and if no replica answers,
-/// its part of the ring.</item>
+/// <item><b>A shard that may return is not overruled.</b> A shard without a leader may have received any slot unseen, and may come back
+/// with it. So with an incomplete census, slots are confirmed only if the operator has declared all absent nodes lost. All that is known of
+/// such a shard then counts as a rival: its newest replica, its last descriptor, and if no replica answers, its part of the ring.</item>
 /// <item><b>The repair ends.</b> No move begins while a shard is recovering, and each step removes the reason for it. A rolled-back shard
 /// ends its recovery last, when no shard has another step.</item>
 /// </list>
@@ -33,10 +33,13 @@ public sealed class SlotRepair
     // The shards that take part, in order, each with its most reliable holdings.
     private readonly List<SlotHoldings> _shards;
 
+    private readonly NodeId[] _mayReturn;
+
     /// <summary>Plans the repair.</summary>
     /// <param name="census">The holdings of the replicas that have answered, one for each shard: its leader's, or else the newest.</param>
     /// <param name="view">What the shards have published.</param>
-    public SlotRepair(IEnumerable<SlotHoldings> census, OwnershipView view)
+    /// <param name="absent">The nodes that have not described all their replicas.</param>
+    public SlotRepair(IEnumerable<SlotHoldings> census, OwnershipView view, IEnumerable<NodeId> absent)
     {
         ArgumentNullException.ThrowIfNull(view);
         _view = view;
@@ -53,6 +56,7 @@ public sealed class SlotRepair
         var silent = view.Shards.Where(shard => shard.State != ShardState.Retired && !answered.Exists(one => one.Key == shard.Key));
         _shards = [.. answered, .. silent.Select(SlotHoldings.Of)];
         Leaderless = _shards.FindAll(static shard => shard.Source != HoldingsSource.Leader);
+        _mayReturn = [.. absent.Except(_shards.Where(static shard => shard.IsRolledBack).SelectMany(static shard => shard.LostNodes))];
     }
 
     /// <summary>The copy with which each slot continues, if the shards without a leader are recovered from their newest replicas.</summary>
@@ -68,14 +72,20 @@ public sealed class SlotRepair
     public IEnumerable<SlotHoldings> ToRevive => Leaderless.Where(IsRetired);
 
     /// <summary>Whether the repair can go on without an operator.</summary>
-    public bool HasWork => ToRevive.Any() || _shards.Exists(shard => StepsOf(shard.Key).Count > 0);
+    public bool HasWork => Working.Any();
+
+    /// <summary>The shards that have a step to take.</summary>
+    public IEnumerable<SlotHoldings> Working => ToRevive.Concat(_shards.Where(shard => StepsOf(shard.Key).Count > 0));
+
+    /// <summary>The number of slots that their owners do not serve until the repair has confirmed them.</summary>
+    public int UnconfirmedSlots => _shards.Sum(static shard => shard.Unconfirmed.Count);
 
     /// <summary>A sentence that says which shards the repair waits for; null if it waits for none.</summary>
     public string? Obstacle => Leaderless.Count == 0
         ? null
         : "The recovery is not finished until these shards have a leader, or are recovered too: "
             + $"{string.Join(", ", Leaderless.Select(static shard => shard.Key.Shard))}. Until then no slots move, "
-            + $"and {_shards.Sum(static shard => shard.Unconfirmed.Count)} slots that may have moved to them are not served.";
+            + $"and {UnconfirmedSlots} slots that may have moved to them are not served.";
 
     /// <summary>The steps that a shard's leader should propose, in order, if its holdings are still those of the census.</summary>
     public IReadOnlyList<ShardLogEntry> StepsOf(ShardKey key)
@@ -129,7 +139,7 @@ public sealed class SlotRepair
 
     private IEnumerable<ShardLogEntry> ConfirmationOf(SlotHoldings self)
     {
-        if (self.Unconfirmed.IsEmpty)
+        if (self.Unconfirmed.IsEmpty || (Leaderless.Count > 0 && _mayReturn.Length > 0))
         {
             return [];
         }

@@ -61,7 +61,8 @@ internal sealed class RecoveryOperator(WholeRun run)
 
     private void NoteLosses(HttpReply dryRun)
     {
-        foreach (var sentence in dryRun.Json["warnings"]?.AsArray().GetValues<string>() ?? [])
+        var warnings = dryRun.Json["warnings"]?.AsArray().GetValues<string>() ?? [];
+        foreach (var sentence in warnings.Where(static warning => !warning.StartsWith("These nodes are down", StringComparison.Ordinal)))
         {
             if (Array.Find(Fates, fate => sentence.Contains(fate, StringComparison.Ordinal)) is not { } fate)
             {

@@ -43,13 +43,28 @@ public static class FlotillaQueues
 
     /// <summary>
     /// Searches the keys that begin with <c>under</c> for the prefixes of applications that have queues (<c>GET /queues/prefixes</c>). The
-    /// search is quick, but can miss a prefix with several segments, such as <c>team/shop/</c>.
+    /// search reads all these keys, so its duration grows with their number.
     /// </summary>
-    public static ValueTask<DocumentResult<QueuePrefixesDocument>> QueuePrefixesAsync(
+    public static async ValueTask<DocumentResult<QueuePrefixesDocument>> QueuePrefixesAsync(
         this FlotillaClient client, string under = "", CancellationToken cancel = default)
     {
-        var request = RequestFor("GET", "/queues/prefixes", under, name: null, fields: "");
-        return SendAsync(client, request, QueueDocumentsJson.Default.QueuePrefixesDocument, cancel);
+        var prefixes = new SortedSet<string>(StringComparer.Ordinal);
+        string? cursor = null;
+        do
+        {
+            var request = RequestFor("GET", "/queues/prefixes", under, name: null, Field("cursor", cursor));
+            var result = await SendAsync(client, request, QueueDocumentsJson.Default.QueuePrefixesDocument, cancel).ConfigureAwait(false);
+            if (result.Document is not { } page)
+            {
+                return result;
+            }
+
+            prefixes.UnionWith(page.Prefixes);
+            cursor = page.Cursor;
+        }
+        while (cursor is not null);
+
+        return new(CallOutcome.Ok, new QueuePrefixesDocument([.. prefixes]), Error: null);
     }
 
     /// <summary>Gets a page of the selected jobs with their payloads and errors, oldest first (<c>GET /queues/jobs</c>).</summary>
@@ -67,28 +82,25 @@ public static class FlotillaQueues
 
     /// <summary>
     /// Enqueues a page of dead jobs again, each with all its attempts (<c>POST /queues/retry</c>). Repeat the call with the returned cursor
-    /// until the cursor is null.
+    /// until the cursor is null. These calls retry each job once, and only jobs that were dead at the first call.
     /// </summary>
     /// <exception cref="ArgumentException">The selection's state is not <see cref="JobState.Dead"/>.</exception>
     public static ValueTask<DocumentResult<JobChangeDocument>> RetryJobsAsync(
         this FlotillaClient client, JobSelection jobs, string? cursor = null, CancellationToken cancel = default)
     {
-        var request = RequestFor("POST", "/queues/retry", jobs, Field("cursor", cursor));
+        ArgumentNullException.ThrowIfNull(jobs);
         return jobs.State == JobState.Dead
-            ? SendAsync(client, request, QueueDocumentsJson.Default.JobChangeDocument, cancel)
+            ? ChangeJobsAsync(client, "/queues/retry", jobs, fields: "", cursor, cancel)
             : throw new ArgumentException("Only dead jobs can be retried.", nameof(jobs));
     }
 
     /// <summary>
     /// Deletes a page of the selected jobs (<c>POST /queues/purge</c>). A running job is deleted only if its lease has expired. Repeat the
-    /// call with the returned cursor until the cursor is null.
+    /// call with the returned cursor until the cursor is null. These calls delete only jobs that were in the state at the first call.
     /// </summary>
     public static ValueTask<DocumentResult<JobChangeDocument>> PurgeJobsAsync(
-        this FlotillaClient client, JobSelection jobs, string? cursor = null, CancellationToken cancel = default)
-    {
-        var request = RequestFor("POST", "/queues/purge", jobs, StateField(jobs) + Field("cursor", cursor));
-        return SendAsync(client, request, QueueDocumentsJson.Default.JobChangeDocument, cancel);
-    }
+        this FlotillaClient client, JobSelection jobs, string? cursor = null, CancellationToken cancel = default) =>
+        ChangeJobsAsync(client, "/queues/purge", jobs, StateField(jobs), cursor, cancel);
 
     /// <summary>Gets the time of a queue's shard (<c>GET /queues/time</c>).</summary>
     internal static ValueTask<DocumentResult<TimeDocument>> QueueTimeAsync(
@@ -96,6 +108,25 @@ public static class FlotillaQueues
     {
         var request = RequestFor("GET", "/queues/time", queue.Prefix, queue.Name, fields: "");
         return SendAsync(client, request, QueueDocumentsJson.Default.TimeDocument, cancel);
+    }
+
+    private static async ValueTask<DocumentResult<JobChangeDocument>> ChangeJobsAsync(
+        FlotillaClient client, string path, JobSelection jobs, string fields, string? cursor, CancellationToken cancel)
+    {
+        // A request is repeated if its response is lost. Without a cursor, the repetition would begin anew, and select newer jobs too.
+        if (cursor is null)
+        {
+            var (outcome, now, error) = await client.QueueTimeAsync(new QueueKeys(jobs.Prefix, jobs.Queue), cancel).ConfigureAwait(false);
+            if (now is null)
+            {
+                return new(outcome, Document: null, error);
+            }
+
+            cursor = now.Cursor;
+        }
+
+        var request = RequestFor("POST", path, jobs, fields + Field("cursor", cursor));
+        return await SendAsync(client, request, QueueDocumentsJson.Default.JobChangeDocument, cancel).ConfigureAwait(false);
     }
 
     private static string Field(string name, string? value) => value is null ? "" : $"&{name}={Uri.EscapeDataString(value)}";

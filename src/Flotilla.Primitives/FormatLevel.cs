@@ -176,6 +176,9 @@ public static class FormatLevel
     /// <summary>From this level on, all processes refuse the certificates of a removed node, and adding the node ends that.</summary>
     public const int RemovalEndsAccess = 11;
 
+    /// <summary>From this level on, a client gets cursors to start a retry or a purge, and to search all keys for queues.</summary>
+    public const int QueueCursors = 11;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
     public const int Newest = 11;
 

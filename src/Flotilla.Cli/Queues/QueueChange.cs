@@ -20,12 +20,19 @@ internal sealed class QueueChange(Invocation invocation, FlotillaClient client, 
     /// <summary>Deletes the selected jobs, after asking unless <paramref name="isConfirmed"/>.</summary>
     public async Task<int> PurgeAsync(bool isConfirmed)
     {
+        // Jobs that arrive while the operator reads the question are not among those that the operator agrees to delete.
+        var (outcome, start, error) = await client.QueueTimeAsync(new QueueKeys(jobs.Prefix, jobs.Queue), Shell.Stop);
+        if (start is null)
+        {
+            return CommonFlags.Explain(invocation, outcome, error);
+        }
+
         if (!isConfirmed && !await Consent.AskAsync(Shell, await PurgeWarningAsync(), "Nothing was deleted."))
         {
             return ExitCode.Failed;
         }
 
-        return await ChangeAllPagesAsync("purged", cursor => client.PurgeJobsAsync(jobs, cursor, Shell.Stop));
+        return await ChangeAllPagesAsync("purged", cursor => client.PurgeJobsAsync(jobs, cursor ?? start.Cursor, Shell.Stop));
     }
 
     private async Task<string> PurgeWarningAsync()

@@ -33,9 +33,7 @@ internal sealed class QueueListing(Invocation invocation, FlotillaClient client)
         }
         else if (queues.Count == 0)
         {
-            Shell.Tell(prefix is null
-                ? "no queue with jobs was found. If an application's key prefix has several segments, give it with --prefix"
-                : $"no queue has jobs under the prefix '{Printable.Field(prefix)}'");
+            Shell.Tell(prefix is null ? "no queue has jobs" : $"no queue has jobs under the prefix '{Printable.Field(prefix)}'");
         }
         else
         {

@@ -65,10 +65,18 @@ public sealed record JobDocument(string Id, int Attempts, long AtMs, string Payl
 public sealed record JobChangeDocument(int Jobs, string? Cursor);
 
 /// <summary>The response to <c>GET /queues/prefixes</c>: key prefixes of applications that have queues.</summary>
-public sealed record QueuePrefixesDocument(IReadOnlyList<string> Prefixes);
+public sealed record QueuePrefixesDocument(IReadOnlyList<string> Prefixes)
+{
+    /// <summary>Gets the cursor with which the search continues; null if it is complete. Later responses can repeat a prefix.</summary>
+    public string? Cursor { get; init; }
+}
 
 /// <summary>The response to <c>GET /queues/time</c> and <c>GET /time</c>: the time of a shard, in Unix milliseconds.</summary>
-internal sealed record TimeDocument(long TimeMs);
+internal sealed record TimeDocument(long TimeMs)
+{
+    /// <summary>For a queue: the first cursor of a retry or a purge that selects only the jobs of this moment.</summary>
+    public string? Cursor { get; init; }
+}
 
 /// <summary>The source-generated JSON context for the documents of job queues.</summary>
 [JsonSourceGenerationOptions(

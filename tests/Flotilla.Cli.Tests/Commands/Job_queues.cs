@@ -1,3 +1,4 @@
+using System.Globalization;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Client;
 
@@ -48,6 +49,21 @@ public sealed class Job_queues
         Assert.Contains("\nemails\tshop/\t1\t0\t0\t0\t", (await RunAsync("queue list --prefix shop/")).Out, StringComparison.Ordinal);
     }
 
+    [Fact]
+    public async Task A_purge_keeps_a_job_that_fails_while_the_operator_reads_the_question()
+    {
+        await using var cluster = await ProxiedCluster.StartAsync(1, shards: 1);
+        var job = ((FlotillaBytes)Stored).ToArray();
+        cluster[0].Set($"{Dead}1-010", job);
+        using var stderr = new QuestionWriter(() => cluster[0].Set($"{Dead}2-010", job));
+
+        var purge = Terminal.Words("queue purge emails --prefix shop/");
+        var result = await Terminal.RunUntilAsync(purge, cluster.Env, "yes", stderr, TestContext.Current.CancellationToken);
+        Assert.Equal("purged 1 job\n", result.Out);
+        var list = await Terminal.RunAsync(Terminal.Words("queue list"), cluster.Env);
+        Assert.EndsWith("\nemails\tshop/\t0\t0\t0\t1\t-\n", list.Out, StringComparison.Ordinal);
+    }
+
     [Theory]
     [InlineData("")]
     [InlineData("--prefix shop/")]
@@ -88,5 +104,17 @@ public sealed class Job_queues
         Assert.Equal(2, result.Exit);
         Assert.Contains(explanation, result.Err, StringComparison.Ordinal);
         Assert.Empty(cluster[0].Requests);
+    }
+
+    private sealed class QuestionWriter(Action onQuestion) : StringWriter(CultureInfo.InvariantCulture)
+    {
+        public override void Write(string? value)
+        {
+            base.Write(value);
+            if (value?.Contains("permanently deletes", StringComparison.Ordinal) == true)
+            {
+                onQuestion();
+            }
+        }
     }
 }

@@ -53,6 +53,59 @@ public sealed class QueueAdministrationTests(SharedCluster shared) : QueueTest(s
     }
 
     [Fact]
+    public async Task A_retry_leaves_out_the_jobs_that_fail_again_while_it_runs()
+    {
+        await EnqueueAsync(150, TimeSpan.Zero);
+        var once = WorkerApp.Lasting with { MaxAttempts = 1 };
+        await using var app = await StartAsync(static (_, _, _) => throw new IOException("down"), once);
+        await UntilAsync(JobState.Dead, 150);
+
+        var retried = await ChangeAllAsync(async cursor =>
+        {
+            var page = await Db.Client.RetryJobsAsync(In(JobState.Dead), cursor);
+            await UntilAsync(JobState.Dead, 150);
+            return page;
+        });
+        Assert.Equal(150, retried);
+        Assert.All(app.Calls.CountBy(static job => job.Id), static calls => Assert.Equal(2, calls.Value));
+    }
+
+    [Theory, InlineData(JobState.Waiting, 0), InlineData(JobState.Delayed, 1)]
+    public async Task A_purge_leaves_out_the_jobs_that_arrive_while_it_runs(JobState state, int delayDays)
+    {
+        await EnqueueAsync(600, TimeSpan.FromDays(delayDays));
+        var first = (await Db.Client.PurgeJobsAsync(In(state))).Document!;
+        await Db.EnqueueAsync(Emails, "new", TimeSpan.FromDays(delayDays));
+
+        Assert.Equal(600, first.Jobs + await ChangeAllAsync(cursor => Db.Client.PurgeJobsAsync(In(state), cursor ?? first.Cursor)));
+        Assert.Equal(["new"], await PayloadsAsync(state));
+    }
+
+    [Fact]
+    public async Task A_first_request_that_is_repeated_selects_no_newer_jobs()
+    {
+        await Db.EnqueueAsync(Emails, "old");
+        using var http = new HttpClient { BaseAddress = new Uri($"http://{Shared.Cluster.Nodes[0].Address}") };
+        var start = JsonNode.Parse(await http.GetStringAsync($"/queues/time?prefix={Own}&name={Emails.Name}"))!["cursor"]!.ToString();
+        Assert.Equal(1, (await Db.Client.PurgeJobsAsync(In(JobState.Waiting), start)).Document!.Jobs);
+        await Db.EnqueueAsync(Emails, "new");
+        Assert.Equal(0, (await Db.Client.PurgeJobsAsync(In(JobState.Waiting), start)).Document!.Jobs);
+    }
+
+    [Fact]
+    public async Task The_search_finds_prefixes_with_several_segments_behind_many_other_keys()
+    {
+        string[] prefixes = [Own + "team/a-", Own + "team/shop/", Own + "team/shop/queue/eu:", Own + "team/z/"];
+        foreach (var prefix in prefixes)
+        {
+            var others = Enumerable.Range(0, 900).Aggregate(new AtomicBatch(), (batch, i) => batch.Put($"{prefix}{i}{{a}}", ""));
+            await Db.CommitAsync(others.Enqueue(new JobQueue<int>("emails", prefix), 1));
+        }
+
+        Assert.Equal(prefixes, (await Db.Client.QueuePrefixesAsync(Own)).Document!.Prefixes);
+    }
+
+    [Fact]
     public async Task A_purge_spares_a_valid_lease_and_finds_dead_jobs_from_before_the_clock_was_set_back()
     {
         const string Past = "1000000000000";

@@ -12,6 +12,7 @@ using Flotilla.Shards.Requests;
 using Flotilla.Shards.Requests.Batches;
 using Flotilla.Testing;
 using Flotilla.Testing.Machines;
+using Flotilla.Topology;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Server.Tests.Http;
@@ -60,7 +61,15 @@ public sealed class AccessTests : IDisposable
         await using var door = await StartAsync();
         var key = Encoding.UTF8.GetBytes($"shop/queue/{{emails}}/dead/1000000000000-{new string('a', 24)}-001");
         var job = new Data.Record(key, "{}"u8.ToArray(), new Data.Version(1, 0, 1, 0), 0);
-        door.Gateway.OnScan = _ => new ScanAnswer(ResultCode.Ok, [job], null, default, default, null, null) { TimeMs = 2000000000000 };
+
+        // A ShardMoment at the job's version: the mode epoch, the log index, one range with all slots, and their epoch.
+        var moment = new EncodedWriter();
+        Array.ForEach<ulong>([0, 1, 1, 0, Slot.Count, 1, Slot.Count], moment.Varint);
+        door.Gateway.OnScan = _ => new ScanAnswer(ResultCode.Ok, [job], null, default, default, null, null)
+        {
+            TimeMs = 2000000000000,
+            Moments = [moment.Written],
+        };
         foreach (var (path, method, _) in OpenApi.Operations.Where(static one => one.Path.StartsWith("/queues", StringComparison.Ordinal)))
         {
             var target = path is "/queues/prefixes" ? $"{path}?prefix=shop/" : $"{path}?prefix=shop&name=emails";

@@ -9,38 +9,68 @@ namespace Flotilla.Server.Http.Queues;
 
 /// <summary>Finds the key prefixes of applications that have queues, for an operator who does not know them.</summary>
 /// <remarks>
-/// Reading all keys would take too long. The search visits each first segment of the keys, such as <c>shop/</c> or <c>shop:</c>, and looks
-/// for queues directly below it. It finds a longer prefix only if it happens to read one of that prefix's queue keys.
+/// Any key can be followed by a queue's key, so only a read of all keys finds all queues. That takes long, so the first response is a quick
+/// search: it visits each first segment of the keys, such as <c>shop/</c> or <c>shop:</c>, and looks for queues directly below it. If it
+/// has skipped keys, its cursor leads to further responses, which read the keys from there on.
 /// </remarks>
 internal sealed class PrefixSearch(QueueReader reader, string searchedPrefix, CallOptions call)
 {
-    private const int MaxPages = 200;
-    private const int KeysPerPage = 100;
+    private const int MaxQuickPages = 200;
+    private const int KeysPerQuickPage = 100;
+    private const int MaxFullPages = 20;
+    private const int KeysPerFullPage = 2000;
 
     private readonly byte[] _searchedPrefixBytes = Encoding.UTF8.GetBytes(searchedPrefix);
     private readonly SortedSet<string> _found = new(StringComparer.Ordinal);
 
-    /// <summary>Searches the keys that begin with the prefix.</summary>
-    public async Task<QueuePrefixesDocument> RunAsync()
+    /// <summary>Runs the quick search of the keys that begin with the prefix.</summary>
+    public async Task<QueuePrefixesDocument> BeginAsync()
     {
         await ProbeAsync(searchedPrefix);
         ReadOnlyMemory<byte>? from = _searchedPrefixBytes;
-        for (var pages = 0; pages < MaxPages && from is { } start; pages++)
+        ReadOnlyMemory<byte>? firstSkipped = null;
+        for (var pages = 0; pages < MaxQuickPages && from is { } start; pages++)
         {
-            var page = await ReadAsync(start, _searchedPrefixBytes, KeysPerPage);
+            var page = await ReadAsync(start, _searchedPrefixBytes, KeysPerQuickPage);
             from = QueueReader.NextOf(page, _searchedPrefixBytes);
 
             // The page has shown all keys of its segments, except for the last segment, which may continue. Instead of reading the rest of
             // that segment, look only where its queues would be, and then skip it.
-            if (from is not null && SegmentOf(page.Records[^1].Key.Span) is { } segment)
+            if (from is not null && page.Records is [.., var last] && SegmentOf(last.Key.Span) is { } segment)
             {
                 await ProbeAsync(Encoding.UTF8.GetString(segment));
+                firstSkipped ??= from;
                 from = Prefixes.Behind(segment); // The first key after all keys of the segment.
             }
         }
 
-        return new QueuePrefixesDocument([.. _found]);
+        return ResultOf(reader.IsUpgraded ? firstSkipped ?? from : null);
     }
+
+    /// <summary>Reads the next keys without skipping any that could have another application's prefix.</summary>
+    public async Task<QueuePrefixesDocument> ContinueAsync(ReadOnlyMemory<byte> next)
+    {
+        ReadOnlyMemory<byte>? from = next;
+        for (var pages = 0; pages < MaxFullPages && from is { } start; pages++)
+        {
+            var page = await ReadAsync(start, _searchedPrefixBytes, KeysPerFullPage);
+            from = QueueReader.NextOf(page, _searchedPrefixBytes);
+
+            // The other keys of this application's queues can show no further prefix.
+            if (from is not null && page.Records is [.., var last] && ApplicationOf(last) is not null)
+            {
+                from = Prefixes.Behind(last.Key.Span[..(last.Key.Span.IndexOf((byte)'{') + 1)]);
+            }
+        }
+
+        return ResultOf(from);
+    }
+
+    private static string? ApplicationOf(Record record) =>
+        QueueKeys.MayBelongToQueue(record.Key.Span) ? QueueKeys.PrefixIn(Encoding.UTF8.GetString(record.Key.Span)) : null;
+
+    private QueuePrefixesDocument ResultOf(ReadOnlyMemory<byte>? next) =>
+        new([.. _found]) { Cursor = next is { } key ? new QueueCursor(key).ToString() : null };
 
     // The key up to and including the first separator after the searched prefix; null if there is no separator.
     private byte[]? SegmentOf(ReadOnlySpan<byte> key)
@@ -57,9 +87,8 @@ internal sealed class PrefixSearch(QueueReader reader, string searchedPrefix, Ca
     // Reads a page of keys. For each key that belongs to a queue, adds the prefix of its application to the result.
     private async Task<ScanAnswer> ReadAsync(ReadOnlyMemory<byte> from, byte[] prefix, int limit)
     {
-        var page = await reader.ScanAsync(new ScanRequest(from, prefix, limit, MaxBytes: 64 << 10) { OmitsValues = true }, call);
-        var keys = page.Records.Select(static record => Encoding.UTF8.GetString(record.Key.Span));
-        _found.UnionWith(keys.Select(QueueKeys.PrefixIn).OfType<string>());
+        var page = await reader.ScanAsync(new ScanRequest(from, prefix, limit, MaxBytes: 512 << 10) { OmitsValues = true }, call);
+        _found.UnionWith(page.Records.Select(ApplicationOf).OfType<string>());
         return page;
     }
 }

@@ -1,29 +1,39 @@
 using System.Buffers.Text;
 using System.Globalization;
+using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Server.Http.Queues;
 
 /// <summary>The opaque cursor of the routes under <c>/queues</c>. It works at any node, and never expires.</summary>
-/// <param name="BeganMs">
-/// The shard's time when the first page was read. A retry or a purge skips jobs that are newer, because it might otherwise never end.
-/// </param>
+/// <remarks>The text is <c>0.KEY</c> or <c>0.KEY.VERSION</c>. Release 1.10.0 has a time in place of the zero, which is ignored.</remarks>
 /// <param name="Next">The key at which the next page begins.</param>
-internal sealed record QueueCursor(long BeganMs, ReadOnlyMemory<byte> Next)
+/// <param name="Began">
+/// For a retry or a purge: the highest version that a job could have when the operation began. Null in the cursor of a listing.
+/// </param>
+internal sealed record QueueCursor(ReadOnlyMemory<byte> Next, Version? Began = null)
 {
     /// <summary>Parses what <see cref="ToString"/> returns. Returns null for any other text.</summary>
     public static QueueCursor? Parse(ReadOnlySpan<char> text)
     {
-        var dot = text.IndexOf('.');
-        if (dot <= 0 || !long.TryParse(text[..dot], NumberStyles.None, CultureInfo.InvariantCulture, out var beganMs))
+        var parts = text.ToString().Split('.', count: 3);
+        if (parts.Length < 2 || !long.TryParse(parts[0], NumberStyles.None, CultureInfo.InvariantCulture, out _))
         {
             return null;
         }
 
-        var isKey = PercentEncoding.TryDecodeBase64(text[(dot + 1)..], out var next)
-            && next.Length is > 0 and <= Shards.Hosting.ReplicaOptions.LongestKeyBytes;
-        return isKey ? new QueueCursor(beganMs, next) : null;
+        if (!PercentEncoding.TryDecodeBase64(parts[1], out var next) || next.Length is 0 or > Shards.Hosting.ReplicaOptions.LongestKeyBytes)
+        {
+            return null;
+        }
+
+        if (parts.Length == 2)
+        {
+            return new QueueCursor(next);
+        }
+
+        return Version.TryParse(parts[2], out var began) ? new QueueCursor(next, began) : null;
     }
 
     /// <inheritdoc/>
-    public override string ToString() => string.Create(CultureInfo.InvariantCulture, $"{BeganMs}.{Base64Url.EncodeToString(Next.Span)}");
+    public override string ToString() => $"0.{Base64Url.EncodeToString(Next.Span)}{(Began is { } began ? $".{began}" : "")}";
 }

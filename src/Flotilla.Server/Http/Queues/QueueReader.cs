@@ -3,7 +3,9 @@ using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Queues;
 using Flotilla.Data;
 using Flotilla.Node;
+using Flotilla.Primitives;
 using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Records;
 
 namespace Flotilla.Server.Http.Queues;
 
@@ -14,6 +16,7 @@ namespace Flotilla.Server.Http.Queues;
 /// </summary>
 internal sealed class QueueReader(IGateway gateway, RequestLimits limits)
 {
+    private const string NoQueues = "Job queues need a shard in mode raft, sync or chain, and release 1.10.0 or later on all nodes.";
     private const int QueuesPerPage = 100;
     private const int PageBytes = 512 << 10;
 
@@ -24,12 +27,29 @@ internal sealed class QueueReader(IGateway gateway, RequestLimits limits)
 
     private readonly KeyCounts _counts = new(gateway);
 
-    /// <summary>The time of the queue's shard.</summary>
+    /// <summary>Whether all processes of the cluster understand the cursors that release 1.11.0 has added.</summary>
+    public bool IsUpgraded => gateway.Status.Shards.Any(static shard => shard.Level >= FormatLevel.QueueCursors);
+
+    /// <summary>The time of the queue's shard, and the cursor of a retry or a purge that begins now.</summary>
     public async Task<TimeDocument> TimeAsync(QueueKeys queue, CallOptions call)
+    {
+        var (timeMs, start) = await NowAsync(queue, call);
+        return new TimeDocument(timeMs) { Cursor = IsUpgraded ? start.ToString() : null };
+    }
+
+    /// <inheritdoc cref="TimeAsync"/>
+    public async Task<(long TimeMs, QueueCursor Start)> NowAsync(QueueKeys queue, CallOptions call)
     {
         // Every page of a scan has the shard's time. This scan uses a prefix that no record has, so it never waits for a transaction.
         var emptyScan = new ScanRequest(From: default, Encoding.UTF8.GetBytes(queue.Folder + "clock"), Limit: 1, MaxBytes: 1);
-        return new TimeDocument(TimeOf(await ScanAsync(emptyScan, call)));
+        var page = await ScanAsync(emptyScan with { TellsMoment = true }, call);
+        var timeMs = TimeOf(page);
+
+        // All keys of a queue share one slot, so one version divides its older records from its newer ones.
+        var folder = Encoding.UTF8.GetBytes(queue.Folder);
+        var moment = page.Moments.Select(static encoded => new ShardMoment(encoded)).FirstOrDefault(moment => moment.Has(folder))
+            ?? throw new QueueException(ResultCode.NeedsUpgrade, NoQueues);
+        return (timeMs, new QueueCursor(folder, moment.HighestVersionOf(folder)));
     }
 
     /// <summary>Describes one queue, or a page of all queues that have records.</summary>
@@ -76,10 +96,8 @@ internal sealed class QueueReader(IGateway gateway, RequestLimits limits)
     public static ReadOnlyMemory<byte>? NextOf(ScanAnswer page, ReadOnlySpan<byte> prefix) =>
         page.Next is { IsEmpty: false } next && next.Span.StartsWith(prefix) ? next : default(ReadOnlyMemory<byte>?);
 
-    private static long TimeOf(ScanAnswer page) => page.TimeMs > 0
-        ? page.TimeMs
-        : throw new QueueException(
-            ResultCode.NeedsUpgrade, "Job queues need a shard in mode raft, sync or chain, and release 1.10.0 or later on all nodes.");
+    private static long TimeOf(ScanAnswer page) =>
+        page.TimeMs > 0 ? page.TimeMs : throw new QueueException(ResultCode.NeedsUpgrade, NoQueues);
 
     private static IEnumerable<ListedJob> JobsIn(QueueKeys queue, ScanAnswer page)
     {
@@ -117,7 +135,7 @@ internal sealed class QueueReader(IGateway gateway, RequestLimits limits)
             }
         }
 
-        return (queues, new QueueCursor(BeganMs: 0, from));
+        return (queues, new QueueCursor(from));
     }
 
     private async Task<QueueDocument> DescribeAsync(QueueKeys queue, CallOptions call, TimeSpan wait)

@@ -84,7 +84,7 @@ internal sealed record QueueRequest(string Prefix, QueueKeys? Queue, CallOptions
         QueueOperation.Retry => Parameters.Name | Parameters.Cursor | Parameters.Id,
         QueueOperation.Purge => Parameters.Name | Parameters.Cursor | Parameters.State | Parameters.Id,
         QueueOperation.ReadTime => Parameters.Name,
-        _ => Parameters.None,
+        _ => Parameters.Cursor,
     };
 
     private static int? LimitOf(ReadOnlySpan<char> text) =>

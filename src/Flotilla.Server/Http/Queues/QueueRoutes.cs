@@ -4,6 +4,7 @@ using System.Text.Json.Serialization.Metadata;
 using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Queues;
 using Flotilla.Shards.Requests;
+using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Server.Http.Queues;
 
@@ -39,10 +40,6 @@ internal sealed class QueueRoutes(RouteServices services, QueueOperation operati
     private const int JobsPerRetry = 100;
     private const int JobsPerPurge = 500;
 
-    // The time in a job's key is a client's estimate of the shard's time. The estimate can be ahead by the duration of the read that
-    // fetched the shard's time, so comparisons allow this much error.
-    private const int ClockErrorMs = 1000;
-
     private readonly QueueReader _reader = new(services.Gateway, services.Options);
 
     /// <summary>Answers a request.</summary>
@@ -59,7 +56,7 @@ internal sealed class QueueRoutes(RouteServices services, QueueOperation operati
         return RecordAnswers.SendItems(exchange, json);
     }
 
-    private static string? CursorOf(JobPage page, long beganMs) => page.Next is { } next ? new QueueCursor(beganMs, next).ToString() : null;
+    private static string? CursorOf(JobPage page, Version? began) => page.Next is { } next ? new QueueCursor(next, began).ToString() : null;
 
     private async Task AnswerAsync(HttpExchange exchange, QueueRequest request)
     {
@@ -70,8 +67,7 @@ internal sealed class QueueRoutes(RouteServices services, QueueOperation operati
             {
                 QueueOperation.ReadTime => Reply(exchange, await _reader.TimeAsync(request.Queue!, request.Call), json.TimeDocument),
                 QueueOperation.ListQueues => Reply(exchange, await _reader.QueuesAsync(request), json.QueuesDocument),
-                QueueOperation.FindPrefixes =>
-                    Reply(exchange, await new PrefixSearch(_reader, request.Prefix, request.Call).RunAsync(), json.QueuePrefixesDocument),
+                QueueOperation.FindPrefixes => Reply(exchange, await FindPrefixesAsync(request), json.QueuePrefixesDocument),
                 QueueOperation.ListJobs => Reply(exchange, await ListAsync(request), json.JobsDocument),
                 _ => Reply(exchange, await ChangeAsync(exchange, request), json.JobChangeDocument),
             });
@@ -82,10 +78,16 @@ internal sealed class QueueRoutes(RouteServices services, QueueOperation operati
         }
     }
 
+    private Task<QueuePrefixesDocument> FindPrefixesAsync(QueueRequest request)
+    {
+        var search = new PrefixSearch(_reader, request.Prefix, request.Call);
+        return request.Cursor is { } cursor ? search.ContinueAsync(cursor.Next) : search.BeginAsync();
+    }
+
     private async Task<JobsDocument> ListAsync(QueueRequest request)
     {
         var page = await _reader.JobsAsync(request, request.Limit);
-        return new JobsDocument(page.Jobs.ConvertAll(static job => job.ToDocument()), CursorOf(page, beganMs: 0));
+        return new JobsDocument(page.Jobs.ConvertAll(static job => job.ToDocument()), CursorOf(page, began: null));
     }
 
     // Retries or purges one page of jobs. The client repeats the request with the returned cursor until there is none.
@@ -93,10 +95,10 @@ internal sealed class QueueRoutes(RouteServices services, QueueOperation operati
     {
         exchange.AuditSubject = request.Queue!.FolderOf(request.State);
         var isRetry = operation == QueueOperation.Retry;
+        var began = request.Cursor?.Began ?? (await _reader.NowAsync(request.Queue, request.Call)).Start.Began!.Value;
         var page = await _reader.JobsAsync(request, isRetry ? JobsPerRetry : JobsPerPurge);
-        var beganMs = request.Cursor?.BeganMs ?? page.TimeMs;
-        var jobs = page.Jobs.FindAll(job => IsSelected(job.Key, beganMs, page.TimeMs));
-        var cursor = CursorOf(page, beganMs);
+        var jobs = page.Jobs.FindAll(job => IsSelected(job, began, page.TimeMs));
+        var cursor = CursorOf(page, began);
         if (jobs.Count == 0)
         {
             return new JobChangeDocument(Jobs: 0, cursor);
@@ -109,7 +111,7 @@ internal sealed class QueueRoutes(RouteServices services, QueueOperation operati
         if (answer.Result.Code == ResultCode.VersionMismatch)
         {
             // Another operator has changed one of the jobs, so the next request reads this page again.
-            return new JobChangeDocument(Jobs: 0, new QueueCursor(beganMs, jobs[0].Record.Key).ToString());
+            return new JobChangeDocument(Jobs: 0, new QueueCursor(jobs[0].Record.Key, began).ToString());
         }
 
         if (answer.Result.Code != ResultCode.Ok)
@@ -122,17 +124,13 @@ internal sealed class QueueRoutes(RouteServices services, QueueOperation operati
         return new JobChangeDocument(jobs.Count - missing, cursor);
     }
 
-    // Whether a retry or a purge applies to a job. beganMs is the shard's time when the operation read its first page.
-    private static bool IsSelected(JobKey job, long beganMs, long nowMs) => job.State switch
+    // Whether a retry or a purge applies to a job. Each change of state rewrites a job, so a job with a version above "began" has entered
+    // its state after the operation began: it is new, or it was retried and has failed again.
+    private static bool IsSelected(ListedJob job, Version began, long nowMs)
     {
-        // A job whose lease has not expired belongs to its worker.
-        JobState.Running => job.AtMs <= nowMs,
-        JobState.Delayed => true,
-
-        // Leave out jobs that arrived after the operation began, or it might never end: retried jobs can fail again, and producers can keep
-        // enqueuing. A time in the future is from before the clock was set back, so such a job is old.
-        _ => job.AtMs <= beganMs + ClockErrorMs || job.AtMs > nowMs + ClockErrorMs,
-    };
+        var belongsToWorker = job.Key.State == JobState.Running && job.Key.AtMs > nowMs;
+        return job.Record.Version.CompareTo(began) <= 0 && !belongsToWorker;
+    }
 
     // The commands that check that no job has changed, and then replace each dead job by a waiting one with no attempts and no error.
     private static List<Command> RetryCommands(QueueKeys queue, List<ListedJob> jobs, long nowMs)

@@ -29,8 +29,10 @@ public sealed class ShardMoment
     public bool Has(ReadOnlySpan<byte> key) => _slots.Slots.Contains(Slot.Of(key));
 
     /// <summary>Whether a record was written after this moment. The shard must have served the record's slot at this moment.</summary>
-    public bool Precedes(in Record record) =>
-        record.Version.CompareTo(_highestVersion with { SlotEpoch = _slots[Slot.Of(record.Key.Span)].Value }) > 0;
+    public bool Precedes(in Record record) => record.Version.CompareTo(HighestVersionOf(record.Key.Span)) > 0;
+
+    /// <summary>The highest version that a key could have at this moment. The shard must have served the key's slot.</summary>
+    public Version HighestVersionOf(ReadOnlySpan<byte> key) => _highestVersion with { SlotEpoch = _slots[Slot.Of(key)].Value };
 
     /// <summary>Encodes the present moment of a shard for some of its slots; nothing if there are none.</summary>
     internal static ReadOnlyMemory<byte> Of(StateMachine machine, SlotSet slots)

@@ -14,7 +14,8 @@ public interface IJobHandler<T>
     /// <param name="tx">The transaction that completes the job. Its writes happen exactly once: they commit together with the completion,
     /// and only if this worker still holds the job. Everything else that the handler does can happen more than once. If a record that you
     /// read through the transaction changes before the commit, the handler is called again immediately.</param>
-    /// <param name="cancel">Cancelled when the job's lease has expired, or when a shutdown cannot wait for the job any longer.</param>
+    /// <param name="cancel">Cancelled when the job's lease has expired, or when a shutdown cannot wait for the job any longer. From then
+    /// on, returning does not complete the job: the writes of <paramref name="tx"/> are discarded, and the job runs again.</param>
     Task HandleAsync(Job<T> job, FlotillaTransaction tx, CancellationToken cancel);
 }
 

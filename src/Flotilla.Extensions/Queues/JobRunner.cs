@@ -85,13 +85,18 @@ internal sealed class JobRunner(JobStore store, JobWorkerOptions options, JobCal
 
     private async Task HandleAsync(HeldJob held, JobKey key, JobRecord? record, CancellationToken abort)
     {
-        // An expired lease cancels the handler, but not its commit, which still succeeds unless another worker has claimed the job.
+        // An expired lease cancels the handler. It does not cancel the commit of a handler that has returned before, which still succeeds
+        // unless another worker has claimed the job.
         using var cancel = CancellationTokenSource.CreateLinkedTokenSource(held.Expired, abort);
         await store.Database.TransactAsync(CallAsync, held.CompleteAsync, abort);
 
         async Task<bool> CallAsync(FlotillaTransaction transaction)
         {
+            cancel.Token.ThrowIfCancellationRequested();
             await handler(key, record ?? throw new FormatException(JobRecord.Unreadable), transaction, cancel.Token);
+
+            // A handler that returns after its token was cancelled may have skipped the rest of its work.
+            cancel.Token.ThrowIfCancellationRequested();
             return true;
         }
     }

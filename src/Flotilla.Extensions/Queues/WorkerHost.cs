@@ -12,13 +12,14 @@ namespace Flotilla.Extensions.Queues;
 internal sealed record WorkerSetup(string Queue, JobWorkerOptions Options, Type Handler, Func<IServiceProvider, JobCall> CallOf);
 
 /// <summary>The hosted service that starts and stops all workers of a process. They share one watch.</summary>
-internal sealed class WorkerHost : IHostedLifecycleService, IDisposable
+internal sealed class WorkerHost : IHostedLifecycleService, IDisposable, IAsyncDisposable
 {
     private static readonly TimeSpan QuotaCheckPause = TimeSpan.FromSeconds(2);
     private static readonly TimeSpan QuotaCheckInterval = TimeSpan.FromSeconds(30);
 
     private readonly IServiceProvider _services;
     private readonly FlotillaDatabase _database;
+    private readonly IHostApplicationLifetime? _lifetime;
     private readonly ILogger _logger;
     private readonly string _queuesPrefix;
     private readonly Dictionary<string, Worker> _workers = new(StringComparer.Ordinal);
@@ -32,6 +33,7 @@ internal sealed class WorkerHost : IHostedLifecycleService, IDisposable
     public WorkerHost(IServiceProvider services, Registration registration, IEnumerable<WorkerSetup> setups)
     {
         _services = services;
+        _lifetime = services.GetService<IHostApplicationLifetime>();
 
         // A worker needs more than the interface offers, so it bypasses a wrapper or a fake.
         _database = services.GetRequiredService<IFlotillaDatabase>() as FlotillaDatabase ?? services.GetRequiredService<FlotillaDatabase>();
@@ -54,7 +56,10 @@ internal sealed class WorkerHost : IHostedLifecycleService, IDisposable
     /// <inheritdoc/>
     public Task StartingAsync(CancellationToken cancellationToken) => Task.CompletedTask;
 
-    /// <summary>Starts the workers. If the cluster is down, the application still starts, and the workers follow when it is back.</summary>
+    /// <summary>
+    /// Checks the workers, which begin to claim jobs once the whole application has started. If the cluster is down, the application still
+    /// starts, and the workers follow when it is back.
+    /// </summary>
     /// <exception cref="InvalidOperationException">A quota could evict jobs, or a handler needs a service that is missing.</exception>
     public async Task StartAsync(CancellationToken cancellationToken)
     {
@@ -96,6 +101,14 @@ internal sealed class WorkerHost : IHostedLifecycleService, IDisposable
     /// <inheritdoc/>
     public Task StoppedAsync(CancellationToken cancellationToken) => Task.CompletedTask;
 
+    /// <summary>Returns the running jobs to their queues, if the host is disposed of without having been stopped.</summary>
+    public async ValueTask DisposeAsync()
+    {
+        // The container disposes of the client next, so the jobs must be returned before this method ends.
+        await StopAsync(new CancellationToken(canceled: true));
+        Dispose();
+    }
+
     /// <inheritdoc/>
     public void Dispose()
     {
@@ -117,7 +130,7 @@ internal sealed class WorkerHost : IHostedLifecycleService, IDisposable
 
     private async Task RunAsync(bool hasCheckedQuotas)
     {
-        if (hasCheckedQuotas || await WaitForSafeQuotasAsync())
+        if (await WaitForApplicationAsync() && (hasCheckedQuotas || await WaitForSafeQuotasAsync()))
         {
             _watch.Start();
             using var gauges = new QueueGauges(_database.Client, [.. _workers.Values.Select(static worker => worker.Keys)]);
@@ -125,6 +138,20 @@ internal sealed class WorkerHost : IHostedLifecycleService, IDisposable
             await Task.WhenAll(_workers.Values.Select(RunWorkerAsync).Append(MonitorQuotasAsync()));
             _watch.Dispose();
         }
+    }
+
+    // Other hosted services may still prepare what the handlers need, or may fail. Returns false if the application stops first.
+    private async Task<bool> WaitForApplicationAsync()
+    {
+        if (_lifetime is null)
+        {
+            return true; // Without a host, the caller of StartAsync decides when the application has started.
+        }
+
+        using var startedOrStopped = CancellationTokenSource.CreateLinkedTokenSource(_lifetime.ApplicationStarted, _stop.Token);
+        await Task.Delay(Timeout.InfiniteTimeSpan, _database.Clock(), startedOrStopped.Token)
+            .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ForceYielding);
+        return !_stop.IsCancellationRequested && !_lifetime.ApplicationStopping.IsCancellationRequested;
     }
 
     private async Task RunWorkerAsync(Worker worker)

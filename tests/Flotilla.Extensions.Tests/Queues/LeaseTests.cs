@@ -80,7 +80,7 @@ public sealed class LeaseTests(SharedCluster shared) : QueueTest(shared)
     }
 
     [Fact]
-    public async Task An_expired_lease_cancels_the_handler_which_can_still_commit_if_nobody_has_taken_its_job()
+    public async Task A_handler_that_returns_after_its_lease_has_expired_fails_its_attempt_and_writes_nothing()
     {
         var clock = new ManualClock();
         await Db.EnqueueAsync(Emails, "a");
@@ -88,8 +88,9 @@ public sealed class LeaseTests(SharedCluster shared) : QueueTest(shared)
         await app.CalledAsync(1);
         clock.Advance(Short.Lease);
 
-        await DrainedAsync();
-        Assert.Equal(["a=1"], await DoneAsync());
+        await UntilAsync(JobState.Delayed, 1);
+        Assert.Contains("lease has expired", Assert.Single(await JobsAsync(JobState.Delayed)).Error);
+        Assert.Empty(await DoneAsync());
 
         async Task FinishWhenCancelledAsync(Job<string> job, FlotillaTransaction tx, CancellationToken cancel)
         {

@@ -26,13 +26,16 @@ internal sealed class WorkerApp : IAsyncDisposable
     private readonly Notifier _called = new();
     private readonly Handle _handle;
 
-    public WorkerApp(string connection, string prefix, Handle? handle = null, JobWorkerOptions? options = null, TimeProvider? time = null)
+    public WorkerApp(
+        string connection, string prefix, Handle? handle = null, JobWorkerOptions? options = null, TimeProvider? time = null,
+        Action<IServiceCollection>? addServices = null)
     {
         _handle = handle ?? CountAsync;
         var builder = Microsoft.Extensions.Hosting.Host.CreateEmptyApplicationBuilder(settings: null);
         builder.Services.AddSingleton(_ => SharedCluster.Connect(connection, time ?? TimeProvider.System));
         builder.Services.AddSingleton(this).AddSingleton<ILoggerProvider>(Log);
         builder.AddFlotilla().WithWorker<string, Handler>(Queue, options ?? Lasting).WithPrefix(prefix);
+        addServices?.Invoke(builder.Services);
         Host = builder.Build();
 
         Task CountAsync(Job<string> job, FlotillaTransaction tx, CancellationToken cancel)

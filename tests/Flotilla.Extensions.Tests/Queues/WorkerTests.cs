@@ -263,11 +263,4 @@ public sealed class WorkerTests(SharedCluster shared) : QueueTest(shared)
     {
         public Task HandleAsync(Job<string> job, FlotillaTransaction tx, CancellationToken cancel) => Task.CompletedTask;
     }
-
-    /// <summary>The system's clock, except that the two seconds in which a job must be returned never end.</summary>
-    private sealed class UnhurriedClock : TimeProvider
-    {
-        public override ITimer CreateTimer(TimerCallback callback, object? state, TimeSpan dueTime, TimeSpan period) =>
-            base.CreateTimer(callback, state, dueTime == TimeSpan.FromSeconds(2) ? Timeout.InfiniteTimeSpan : dueTime, period);
-    }
 }

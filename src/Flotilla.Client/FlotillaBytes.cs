@@ -24,6 +24,7 @@ public readonly struct FlotillaBytes(ReadOnlyMemory<byte> memory) : IEquatable<F
     public ReadOnlyMemory<byte> Memory => memory;
 
     /// <summary>If these bytes are the JSON view of a Redis hash or collection, the Redis type of that record; otherwise null.</summary>
+    [JsonIgnore]
     internal string? ShownType { get; init; }
 
     /// <summary>Encodes a string as UTF-8.</summary>
@@ -44,11 +45,13 @@ public readonly struct FlotillaBytes(ReadOnlyMemory<byte> memory) : IEquatable<F
     public static bool operator !=(FlotillaBytes left, FlotillaBytes right) => !left.Equals(right);
 
     /// <summary>Serializes a value as UTF-8 JSON, using the specified type metadata.</summary>
-    public static FlotillaBytes Json<T>(T value, JsonTypeInfo<T> type) => JsonSerializer.SerializeToUtf8Bytes(value, type);
+    /// <exception cref="NotSupportedException">The value would not come back from its JSON. The message names the member.</exception>
+    public static FlotillaBytes Json<T>(T value, JsonTypeInfo<T> type) => CheckedJson.Record(value, type);
 
     /// <summary>
-    /// Serializes a value as UTF-8 JSON, using reflection. The default options are <see cref="JsonSerializerOptions.Web"/>.
+    /// Serializes a value as UTF-8 JSON, using reflection. <see cref="FlotillaJson"/> describes the default options.
     /// </summary>
+    /// <exception cref="NotSupportedException">The value would not come back from its JSON. The message names the member.</exception>
     [RequiresUnreferencedCode(FlotillaJson.NeedsReflection), RequiresDynamicCode(FlotillaJson.NeedsReflection)]
     [OverloadResolutionPriority(-1)]
     public static FlotillaBytes Json<T>(T value, JsonSerializerOptions? options = null) => Json(value, FlotillaJson.TypeOf<T>(options));
@@ -66,7 +69,7 @@ public readonly struct FlotillaBytes(ReadOnlyMemory<byte> memory) : IEquatable<F
             throw WrongType.NotReadable(ShownType!);
         }
 
-        return JsonSerializer.Deserialize(memory.Span, type);
+        return RestoringResolver.Read(memory.Span, type);
     }
 
     /// <summary>Copies the bytes to a new array.</summary>

@@ -6,7 +6,8 @@ namespace Flotilla.Client;
 
 /// <summary>
 /// Extension methods that serialize JSON values by reflection, so they need no <see cref="JsonTypeInfo{T}"/>. The default options are
-/// <see cref="JsonSerializerOptions.Web"/>, as in <c>System.Net.Http.Json</c>.
+/// those of <see cref="JsonSerializerOptions.Web"/>, but they also store public fields, and restore properties without a public setter. If
+/// a value would not come back from its JSON, a write throws <see cref="NotSupportedException"/>, and stores nothing.
 /// </summary>
 /// <remarks>
 /// These methods have <c>Json</c> in their names because <c>PutAsync(key, "text")</c> stores the text itself, not its JSON form.
@@ -50,7 +51,7 @@ public static class FlotillaJson
     /// <param name="timeToLive">The time to live, counted from this write. Null means that the record does not expire.</param>
     /// <param name="keepExpiry">True to keep the record's existing expiry time. <paramref name="timeToLive"/> then applies only if the
     /// record has none.</param>
-    /// <param name="options">The serializer options; null for <see cref="JsonSerializerOptions.Web"/>.</param>
+    /// <param name="options">The serializer options; null for the defaults.</param>
     /// <param name="cancel">Cancels the call.</param>
     /// <exception cref="FlotillaException"><c>wrong_type</c>: the record is a Redis hash or collection. It is left unchanged.</exception>
     [RequiresUnreferencedCode(NeedsReflection), RequiresDynamicCode(NeedsReflection)]
@@ -78,10 +79,13 @@ public static class FlotillaJson
     [RequiresUnreferencedCode(NeedsReflection), RequiresDynamicCode(NeedsReflection)]
     internal static JsonTypeInfo<T> TypeOf<T>(JsonSerializerOptions? options)
     {
-        options ??= JsonSerializerOptions.Web;
+        if (options is null)
+        {
+            return JsonDefaults.Of<T>();
+        }
 
         // New options know no types until this call, which JsonSerializer also makes at their first use.
         options.MakeReadOnly(populateMissingResolver: true);
-        return (JsonTypeInfo<T>)options.GetTypeInfo(typeof(T));
+        return options.GetTypeInfo<T>();
     }
 }

@@ -22,7 +22,7 @@ public sealed class JobQueue<T>
     /// <summary>Names a queue whose payloads are serialized by reflection.</summary>
     /// <param name="name">The queue's name: 1 to 100 ASCII letters, digits, hyphens, underscores and dots.</param>
     /// <param name="prefix">The key prefix of the application that runs the workers, as it passes it to <c>WithPrefix</c>.</param>
-    /// <param name="options">The serializer options; null for <see cref="JsonSerializerOptions.Web"/>.</param>
+    /// <param name="options">The serializer options; null for the defaults of <see cref="FlotillaJson"/>.</param>
     /// <exception cref="ArgumentException">The name or the prefix is not valid.</exception>
     [RequiresUnreferencedCode(FlotillaJson.NeedsReflection), RequiresDynamicCode(FlotillaJson.NeedsReflection)]
     public JobQueue(string name, string prefix = "", JsonSerializerOptions? options = null)
@@ -55,7 +55,7 @@ public sealed class JobQueue<T>
     internal AtomicStep.Enqueue StepFor(T payload, TimeSpan delay, string? id)
     {
         var span = Activity.Current is { IdFormat: ActivityIdFormat.W3C } current ? current : null;
-        var step = new AtomicStep.Enqueue(Name, FlotillaBytes.Json(payload, PayloadType))
+        var step = new AtomicStep.Enqueue(Name, CheckedJson.Payload(payload, PayloadType))
         {
             Prefix = Prefix,
             Delay = delay,
@@ -65,5 +65,14 @@ public sealed class JobQueue<T>
         };
         NewJob.ThrowIfInvalid(step.Payload, delay, id);
         return step;
+    }
+
+    /// <summary>Deserializes the payload of a job.</summary>
+    /// <exception cref="JsonException">The payload does not fit the type, for example because a member was renamed.</exception>
+    internal T ReadPayload(ReadOnlyMemory<byte> json)
+    {
+        var payload = JsonSerializer.Deserialize(json.Span, PayloadType)!;
+        PayloadMembers.ThrowIfRenamed(json, PayloadType);
+        return payload;
     }
 }

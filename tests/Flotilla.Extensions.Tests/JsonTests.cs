@@ -17,10 +17,10 @@ public sealed class JsonTests(SharedCluster shared)
     private readonly FlotillaDatabase _database = shared.Database;
 
     [Fact]
-    public async Task The_defaults_are_those_of_HttpClient()
+    public async Task Plain_values_have_the_JSON_that_HttpClient_sends()
     {
         Assert.Null(await _database.GetJsonAsync<User>(_key));
-        foreach (var value in new object?[] { Ann, new { Any = 1.5 }, "text", 5, null })
+        foreach (var value in new object?[] { new User("<Bo>", 1), new { Any = 1.5 }, "text", 5, null })
         {
             using var content = JsonContent.Create(value);
             await _database.PutJsonAsync(_key, value);

@@ -62,10 +62,10 @@ internal static class QueueServices
     private static JobCall CallOf<T, THandler>(IServiceProvider services, string name)
         where THandler : class, IJobHandler<T>
     {
-        var payloadType = services.GetRequiredKeyedService<JobQueue<T>>(name).PayloadType;
+        var queue = services.GetRequiredKeyedService<JobQueue<T>>(name);
         return async (key, record, transaction, cancel) =>
         {
-            var job = new Job<T>(record.Id ?? key.Serial, JsonSerializer.Deserialize(record.Payload.Span, payloadType)!)
+            var job = new Job<T>(record.Id ?? key.Serial, queue.ReadPayload(record.Payload))
             {
                 Attempt = key.Attempts,
                 EnqueuedAt = DateTimeOffset.FromUnixTimeMilliseconds(record.EnqueuedAtMs),

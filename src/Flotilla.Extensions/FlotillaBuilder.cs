@@ -173,7 +173,7 @@ public sealed class FlotillaBuilder
     /// </summary>
     /// <typeparam name="T">The type of the jobs' payloads.</typeparam>
     /// <param name="name">The queue's name: 1 to 100 ASCII letters, digits, hyphens, underscores and dots.</param>
-    /// <param name="json">The serializer options for the payloads; null for <see cref="JsonSerializerOptions.Web"/>.</param>
+    /// <param name="json">The serializer options for the payloads; null for the defaults of <see cref="Client.FlotillaJson"/>.</param>
     public FlotillaBuilder WithQueue<T>(string name, JsonSerializerOptions? json = null)
     {
         QueueServices.AddQueue<T>(_registration, name, json);

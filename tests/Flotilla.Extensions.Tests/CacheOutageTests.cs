@@ -198,6 +198,15 @@ public sealed class CacheOutageTests : IDisposable
         await closed.CancelAsync();
     }
 
+    [Fact]
+    public async Task A_full_quota_does_not_stop_other_writes()
+    {
+        var breaker = new CircuitBreaker(_other.GetRequiredService<IFlotillaDatabase>(), _own, NullLogger.Instance, CancellationToken.None);
+        var full = new FlotillaException(CallOutcome.Unavailable, "overloaded", "full") { Exhausted = ExhaustedResource.Quota };
+        await Assert.ThrowsAsync<FlotillaException>(() => breaker.CallAsync("a", isWrite: true, () => Task.FromException<int>(full)));
+        Assert.Equal(1, await breaker.CallAsync("a", isWrite: true, static () => Task.FromResult(1)));
+    }
+
     [Theory, InlineData("put ", "overloaded"), InlineData("/dead", "no_quorum")]
     public async Task A_full_node_or_another_shard_that_is_dead_leaves_no_old_value(string refused, string code)
     {

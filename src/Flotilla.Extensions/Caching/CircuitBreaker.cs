@@ -59,8 +59,9 @@ internal sealed partial class CircuitBreaker(IFlotillaDatabase database, string 
             Open(circuit, key, "no answer in time");
             throw Unavailable();
         }
-        catch (FlotillaException failure) when (failure.Outcome != CallOutcome.Failed)
+        catch (FlotillaException failure) when (failure is { Outcome: not CallOutcome.Failed, Exhausted: ExhaustedResource.None })
         {
+            // A full quota or disk is no outage. It refuses at once, and removals still work.
             Open(circuit, key, failure.Reason());
             throw;
         }

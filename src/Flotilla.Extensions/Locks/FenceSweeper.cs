@@ -49,7 +49,7 @@ internal sealed partial class FenceSweeper(LockStore store) : IDisposable
             }
             catch (Exception failure)
             {
-                LogNotSwept(store.Logger, failure.Message);
+                LogNotSwept(store.Logger, failure.Reason());
             }
 
             pause = pause < LongestPause ? pause : LongestPause;

@@ -36,13 +36,13 @@ internal sealed partial class WorkerLog(ILogger logger, QueueKeys queue, TimePro
         }
     }
 
-    public void CannotEnd(StoredJob job, Exception failure) => LogNotEnded(logger, job.Id, queue.Name, failure.Message);
+    public void CannotEnd(StoredJob job, Exception failure) => LogNotEnded(logger, job.Id, queue.Name, failure.Reason());
 
     public void CannotClaim(Exception failure)
     {
         if (_claims.Admits(failure))
         {
-            LogCannotClaim(logger, queue.Name, failure.Message);
+            LogCannotClaim(logger, queue.Name, failure.Reason());
         }
     }
 
@@ -50,7 +50,7 @@ internal sealed partial class WorkerLog(ILogger logger, QueueKeys queue, TimePro
     {
         if (_writes.Admits(failure))
         {
-            LogDelayed(logger, queue.Name, failure.Message);
+            LogDelayed(logger, queue.Name, failure.Reason());
         }
     }
 
@@ -58,7 +58,7 @@ internal sealed partial class WorkerLog(ILogger logger, QueueKeys queue, TimePro
     {
         if (_writes.Admits(failure))
         {
-            LogNotRenewed(logger, queue.Name, failure.Message);
+            LogNotRenewed(logger, queue.Name, failure.Reason());
         }
     }
 

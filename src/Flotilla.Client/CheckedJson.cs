@@ -19,17 +19,21 @@ internal sealed class CheckedJson : IJsonTypeInfoResolver
 
     private readonly JsonTypeInfo _original;
     private readonly JsonTypeInfo _checked;
+    private readonly Lazy<JsonTypeInfo> _unchecked;
     private volatile bool _hasUnions;
+    private volatile bool _hasComputedMembers;
 
     private CheckedJson(JsonTypeInfo original, JavaScriptEncoder? encoder)
     {
         _original = original;
-        _checked = original;
-        if (CanBeCopied(original))
+        _unchecked = new(() => CopyWith(original.Options.TypeInfoResolver));
+        _checked = CanBeCopied(original) ? CopyWith(this) : original;
+
+        JsonTypeInfo CopyWith(IJsonTypeInfoResolver? resolver)
         {
-            var options = new JsonSerializerOptions(original.Options) { TypeInfoResolver = this, Encoder = encoder };
+            var options = new JsonSerializerOptions(original.Options) { TypeInfoResolver = resolver, Encoder = encoder };
             options.MakeReadOnly();
-            _checked = options.GetTypeInfo(original.Type);
+            return options.GetTypeInfo(original.Type);
         }
     }
 
@@ -54,6 +58,23 @@ internal sealed class CheckedJson : IJsonTypeInfoResolver
     /// <summary>Serializes the payload of a job. A payload has a size limit and is never part of HTML, so it has few escapes.</summary>
     public static byte[] Payload<T>(T value, JsonTypeInfo<T> type) =>
         Payloads.GetValue(type, static type => new CheckedJson(type, JavaScriptEncoder.UnsafeRelaxedJsonEscaping)).Write(value);
+
+    /// <summary>
+    /// Whether a contract can be built again with other options. One that was built by hand has no resolver for that, and a context that
+    /// only serializes describes no members.
+    /// </summary>
+    public static bool CanBeCopied(JsonTypeInfo type)
+    {
+        if (type.Options.TypeInfoResolver is null || !type.Options.TryGetTypeInfo(type.Type, out var resolved) || resolved != type)
+        {
+            return false;
+        }
+
+        const JsonSourceGenerationMode WriteOnly = JsonSourceGenerationMode.Serialization;
+        return type.OriginatingResolver is not JsonSerializerContext context || !context.GetType().GetCustomAttributes().Any(
+            static attribute => attribute is JsonSourceGenerationOptionsAttribute { GenerationMode: WriteOnly }
+                or JsonSerializableAttribute { GenerationMode: WriteOnly });
+    }
 
     /// <inheritdoc/>
     public JsonTypeInfo? GetTypeInfo(Type type, JsonSerializerOptions options)
@@ -81,6 +102,7 @@ internal sealed class CheckedJson : IJsonTypeInfoResolver
         else if (contract.Kind != JsonTypeInfoKind.None && !IsWrapper(contract))
         {
             RemoveUnnamedDerivedTypes(contract);
+            SkipComputedMembers(contract);
             var check = new Lazy<JsonLossCheck>(() => new JsonLossCheck(_original.Options.GetTypeInfo(type)));
             contract.OnSerializing += value => check.Value.ThrowIfLossy(value);
         }
@@ -94,20 +116,6 @@ internal sealed class CheckedJson : IJsonTypeInfoResolver
 
     private static CheckedJson ForRecords(JsonTypeInfo type) =>
         Records.GetValue(type, static type => new CheckedJson(type, type.Options.Encoder));
-
-    // A contract that was built by hand has no resolver that could build it again. A context that only serializes describes no members.
-    private static bool CanBeCopied(JsonTypeInfo type)
-    {
-        if (type.Options.TypeInfoResolver is null || !type.Options.TryGetTypeInfo(type.Type, out var resolved) || resolved != type)
-        {
-            return false;
-        }
-
-        const JsonSourceGenerationMode WriteOnly = JsonSourceGenerationMode.Serialization;
-        return type.OriginatingResolver is not JsonSerializerContext context || !context.GetType().GetCustomAttributes().Any(
-            static attribute => attribute is JsonSourceGenerationOptionsAttribute { GenerationMode: WriteOnly }
-                or JsonSerializableAttribute { GenerationMode: WriteOnly });
-    }
 
     // A derived type without a discriminator is read as its base type. Without its registration, it is refused like any other derived type.
     private static void RemoveUnnamedDerivedTypes(JsonTypeInfo contract)
@@ -128,6 +136,20 @@ internal sealed class CheckedJson : IJsonTypeInfoResolver
         }
     }
 
+    // Nobody reads a computed member back, so its value need not pass the check. The check of its owner covers the state behind it.
+    private void SkipComputedMembers(JsonTypeInfo contract)
+    {
+        foreach (var member in contract.Properties)
+        {
+            var mayBeRefused = !member.PropertyType.IsPrimitive && member.PropertyType != typeof(string);
+            if (mayBeRefused && member is { Get: not null, IsExtensionData: false } && !PayloadMembers.IsRead(member, contract))
+            {
+                member.ShouldSerialize = static (_, _) => false;
+                _hasComputedMembers = true;
+            }
+        }
+    }
+
     private byte[] Write<T>(T value)
     {
         try
@@ -135,6 +157,11 @@ internal sealed class CheckedJson : IJsonTypeInfoResolver
             var json = _checked is JsonTypeInfo<T> typed
                 ? JsonSerializer.SerializeToUtf8Bytes(value, typed)
                 : JsonSerializer.SerializeToUtf8Bytes(value, _checked);
+            if (_hasComputedMembers)
+            {
+                json = JsonSerializer.SerializeToUtf8Bytes(value, _unchecked.Value);
+            }
+
             if (_hasUnions)
             {
                 // JSON does not name the case of a union, so only a read shows whether the case can be recognized.

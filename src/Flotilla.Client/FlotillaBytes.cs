@@ -69,7 +69,7 @@ public readonly struct FlotillaBytes(ReadOnlyMemory<byte> memory) : IEquatable<F
             throw WrongType.NotReadable(ShownType!);
         }
 
-        return RestoringResolver.Read(memory.Span, type);
+        return RestoringResolver.Read(memory.Span, AnyCase.Of(type));
     }
 
     /// <summary>Copies the bytes to a new array.</summary>

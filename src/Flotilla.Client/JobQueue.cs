@@ -71,7 +71,7 @@ public sealed class JobQueue<T>
     /// <exception cref="JsonException">The payload does not fit the type, for example because a member was renamed.</exception>
     internal T ReadPayload(ReadOnlyMemory<byte> json)
     {
-        var payload = JsonSerializer.Deserialize(json.Span, PayloadType)!;
+        var payload = RestoringResolver.Read(json.Span, PayloadType)!;
         PayloadMembers.ThrowIfRenamed(json, PayloadType);
         return payload;
     }

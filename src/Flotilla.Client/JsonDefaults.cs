@@ -34,6 +34,18 @@ internal static class JsonDefaults
         }
     }
 
+    /// <summary>A copy of some options that also restores properties without a public setter, and the comparers of collections.</summary>
+    public static JsonSerializerOptions Restoring(JsonSerializerOptions plain)
+    {
+        plain.MakeReadOnly(populateMissingResolver: true);
+        var options = new JsonSerializerOptions(plain) { TypeInfoResolver = ResolverOver(plain) };
+        options.MakeReadOnly();
+        return options;
+    }
+
+    private static RestoringResolver ResolverOver(JsonSerializerOptions plain) =>
+        new(new DefaultJsonTypeInfoResolver { Modifiers = { AddSetters, InitialComparers.Keep } }, plain);
+
     private static JsonSerializerOptions CreateOptions()
     {
         var options = new JsonSerializerOptions(JsonSerializerDefaults.Web)
@@ -44,8 +56,7 @@ internal static class JsonDefaults
 
             // An escaped letter takes six bytes. The characters that are special in HTML are still escaped.
             Encoder = JavaScriptEncoder.Create(UnicodeRanges.All),
-            TypeInfoResolver = new RestoringResolver(
-                new DefaultJsonTypeInfoResolver { Modifiers = { AddSetters } }, JsonSerializerOptions.Web),
+            TypeInfoResolver = ResolverOver(JsonSerializerOptions.Web),
         };
         options.MakeReadOnly();
         return options;
@@ -56,9 +67,15 @@ internal static class JsonDefaults
         foreach (var member in type.Properties)
         {
             var handling = member.ObjectCreationHandling ?? type.PreferredPropertyObjectCreationHandling;
-            if (member is { Get: not null, Set: null, AssociatedParameter: null } && handling != JsonObjectCreationHandling.Populate)
+            if (member is { Get: not null, Set: null, AssociatedParameter: null } && handling != JsonObjectCreationHandling.Populate
+                && !ObjectState.IsIgnored(member.AttributeProvider as MemberInfo))
             {
                 member.Set = SetterOf(member.AttributeProvider);
+            }
+
+            if (member.AttributeProvider is FieldInfo field && !field.IsDefined(typeof(JsonIncludeAttribute)))
+            {
+                member.IsRequired = false; // Release 1.10.0 did not store the field.
             }
         }
     }
@@ -83,7 +100,7 @@ internal sealed class RestoringResolver(IJsonTypeInfoResolver contracts, JsonSer
     /// <inheritdoc/>
     public JsonTypeInfo? GetTypeInfo(Type type, JsonSerializerOptions options) => contracts.GetTypeInfo(type, options);
 
-    /// <summary>Deserializes a record.</summary>
+    /// <summary>Deserializes a record, a payload or a cached value.</summary>
     public static T? Read<T>(ReadOnlySpan<byte> json, JsonTypeInfo<T> type)
     {
         try

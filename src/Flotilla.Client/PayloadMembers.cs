@@ -39,6 +39,14 @@ internal sealed class PayloadMembers
         }
     }
 
+    /// <summary>Whether a read sets a member.</summary>
+    public static bool IsRead(JsonPropertyInfo member, JsonTypeInfo type)
+    {
+        var handling = member.ObjectCreationHandling
+            ?? type.PreferredPropertyObjectCreationHandling ?? type.Options.PreferredObjectCreationHandling;
+        return member.Set is not null || member.AssociatedParameter is not null || handling == JsonObjectCreationHandling.Populate;
+    }
+
     // The contract of the derived type that an object's discriminator names, or else the declared contract.
     private static JsonTypeInfo ActualTypeOf(JsonElement json, JsonTypeInfo declared)
     {
@@ -50,13 +58,6 @@ internal sealed class PayloadMembers
 
         var named = polymorphism.DerivedTypes.FirstOrDefault(derived => $"{derived.TypeDiscriminator}" == discriminator.ToString());
         return named.DerivedType is { } type ? declared.Options.GetTypeInfo(type) : declared;
-    }
-
-    private static bool IsRead(JsonPropertyInfo member, JsonTypeInfo type)
-    {
-        var handling = member.ObjectCreationHandling
-            ?? type.PreferredPropertyObjectCreationHandling ?? type.Options.PreferredObjectCreationHandling;
-        return member.Set is not null || member.AssociatedParameter is not null || handling == JsonObjectCreationHandling.Populate;
     }
 
     private void Compare(JsonElement json, JsonTypeInfo type)
@@ -108,6 +109,12 @@ internal sealed class PayloadMembers
 
     private void CompareObject(JsonElement json, JsonTypeInfo type, string? discriminator)
     {
+        if (type.Type.IsAssignableTo(typeof(ITuple)) && type.Properties.Count > 0 && json.GetPropertyCount() == 0)
+        {
+            throw new JsonException(
+                $"The payload has no items for the tuple {JsonLossCheck.NameOf(type.Type)}. Release 1.10.0 did not store them.");
+        }
+
         var names = type.Options.PropertyNameCaseInsensitive ? StringComparison.OrdinalIgnoreCase : StringComparison.Ordinal;
         var keepsUnknownMembers = type.Properties.Any(static member => member.IsExtensionData);
         var absent = type.Properties.Where(static member => !member.IsExtensionData).ToList();

@@ -112,8 +112,7 @@ public sealed class FlotillaBuilder
     /// <param name="prefix">The key prefix of the cache's records.</param>
     public FlotillaBuilder WithHybridCache(Action<IFusionCacheBuilder>? configure = null, string prefix = "hybrid/")
     {
-        // Without fields, a tuple would come back empty.
-        var fusion = Services.AddFusionCache().WithSystemTextJsonSerializer(new JsonSerializerOptions { IncludeFields = true });
+        var fusion = Services.AddFusionCache().WithSerializer(new DefaultSerializer());
         fusion.WithOptions(options =>
         {
             // 30 seconds is FusionCache's default duration. Mark it as not chosen, so that the default of HybridCache applies instead.

@@ -67,6 +67,27 @@ public sealed class CacheInvalidationTests(SharedCluster shared) : IDisposable
         Assert.Contains(_log.All, static line => line.Id == 29);
     }
 
+    [Fact]
+    public async Task A_tag_that_does_not_fit_into_a_full_quota_throws_and_is_logged()
+    {
+        using var host = await StartAsync();
+        _database.Exhausted = ExhaustedResource.Quota;
+        _database.Refusal = static call => call.StartsWith("put ", StringComparison.Ordinal) ? "overloaded" : null;
+        var failure = await Record.ExceptionAsync(() => InvalidateAsync(Cache(host), "tag"));
+        _database.Refusal = static _ => null;
+        Assert.Equal(ExhaustedResource.Quota, Assert.IsType<FlotillaException>(failure?.GetBaseException()).Exhausted);
+        Assert.Contains(_log.All, static line => line.Id == 29);
+    }
+
+    [Fact]
+    public async Task A_cached_value_keeps_the_properties_without_a_public_setter()
+    {
+        using var host = await StartAsync();
+        var made = new Shapes.GetOnlyList { Lines = { "second" } };
+        var cached = await Cache(host).GetOrCreateAsync("list", _ => ValueTask.FromResult(made));
+        Assert.Equal(["first", "second"], cached.Lines);
+    }
+
     [Theory, InlineData("remove", "made"), InlineData("set", "new"), InlineData("tag", "made"), InlineData("*", "made")]
     public async Task A_value_that_was_computed_before_an_invalidation_is_not_kept(string invalidation, string value)
     {

@@ -16,6 +16,9 @@ internal sealed class OwnDatabase(IFlotillaDatabase real) : IFlotillaDatabase
     /// <summary>The outcome of the calls that <see cref="Refusal"/> refuses.</summary>
     public CallOutcome Outcome { get; set; } = CallOutcome.Unavailable;
 
+    /// <summary>What those calls report as full.</summary>
+    public ExhaustedResource Exhausted { get; set; }
+
     /// <summary>Batches take effect, and then lose their answers.</summary>
     public bool LosesCommits { get; init; }
 
@@ -60,5 +63,5 @@ internal sealed class OwnDatabase(IFlotillaDatabase real) : IFlotillaDatabase
         real.WatchAsync(prefix, options, cancel);
 
     private IFlotillaDatabase Requested(string what, FlotillaBytes key) =>
-        Refusal($"{what} {key}") is { } code ? throw new FlotillaException(Outcome, code, code) : real;
+        Refusal($"{what} {key}") is { } code ? throw new FlotillaException(Outcome, code, code) { Exhausted = Exhausted } : real;
 }

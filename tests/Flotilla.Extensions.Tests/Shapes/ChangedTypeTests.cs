@@ -46,7 +46,17 @@ public sealed partial class ChangedTypeTests(SharedCluster shared) : QueueTest(s
         Assert.Equal((null, 0), ((FlotillaBytes)"{}").As<(string?, int)>());
         Assert.Equal(17, ((FlotillaBytes)"""{"order":17}""").As<PrivateSetter>()!.Order);
         Assert.Equal("ann", ((FlotillaBytes)"""{"name":"ann","gift":{"price":3}}""").As<WithGift>()!.Name);
+        Assert.Equal(17, ((FlotillaBytes)"""{"order":17}""").As<RequiredField>()!.Order);
     }
+
+    [Fact]
+    public void Computed_members_are_still_written() => Assert.Equal(
+        """{"pens":[{"price":3}],"view":[{"price":3}],"sorted":[{"price":3}],"cheapest":{"price":3},"count":1}""",
+        FlotillaBytes.Json(new WithViews([new Pen(3)])).ToString());
+
+    [Fact]
+    public void A_context_without_options_reads_what_the_default_options_wrote() =>
+        Assert.Equal(new Pen(3), FlotillaBytes.Json(new Pen(3)).As(GeneratedShapes.Default.Pen));
 
     [Fact]
     public async Task Letters_and_markup_count_against_the_limit_of_a_payload_with_their_own_size()

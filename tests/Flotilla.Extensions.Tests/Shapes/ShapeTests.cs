@@ -36,6 +36,10 @@ public sealed class ShapeTests(SharedCluster shared)
         ["object that is JSON"] = Kept(new Untyped(JsonElement.Parse("[1]")), static value => $"{value.Data}"),
         ["cache, lock and ignored member"] = Kept(new Cached { Name = "ann", Events = { "renamed" } }, static value => value.Shouted),
         ["field beside its property"] = Kept(new FieldBesideProperty { Order = 17 }, static value => value.Order),
+        ["computed members"] = Kept(new WithViews([new Pen(3)]), static value => value.Pens),
+        ["comparers"] = Kept(
+            new WithComparers { Headers = { ["Host"] = 1 }, Names = { "Ann" } },
+            static value => (value.Headers.ContainsKey("HOST"), value.Names.Contains("ANN"))),
 
         // The default options restore these. A generated contract without options cannot, so it refuses them.
         ["tuple"] = Restored(("ann", 70), "Item1"),

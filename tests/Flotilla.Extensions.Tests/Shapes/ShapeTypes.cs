@@ -165,6 +165,31 @@ internal sealed record OmittedDefault(
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] string? Note,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] int Copies = 1);
 
+internal sealed record WithViews(List<Pen> Pens)
+{
+    public ReadOnlyCollection<Pen> View => Pens.AsReadOnly();
+
+    public IOrderedEnumerable<Pen> Sorted => Pens.OrderBy(static pen => pen.Price);
+
+    public IPriced? Cheapest => Pens.MinBy(static pen => pen.Price);
+
+    public object Count => Pens.Count;
+}
+
+internal sealed class WithComparers
+{
+    public Dictionary<string, int> Headers { get; } = new(StringComparer.OrdinalIgnoreCase);
+
+    public ISet<string> Names { get; set; } = new SortedSet<string>(StringComparer.OrdinalIgnoreCase);
+}
+
+internal sealed class RequiredField
+{
+    public required string Note = "";
+
+    public int Order { get; set; }
+}
+
 internal sealed class Required
 {
     public required string Name { get; init; }
@@ -185,6 +210,6 @@ internal sealed class Required
 [JsonSerializable(typeof(Stack<int>)), JsonSerializable(typeof(Queue<int>)), JsonSerializable(typeof(ImmutableArray<int>))]
 [JsonSerializable(typeof(ReadOnlyCollection<int>)), JsonSerializable(typeof(KeyValuePair<string, int>))]
 [JsonSerializable(typeof(Vector2)), JsonSerializable(typeof(JsonElement)), JsonSerializable(typeof(FlotillaRecord))]
-[JsonSerializable(typeof(OmittedDefault))]
+[JsonSerializable(typeof(OmittedDefault)), JsonSerializable(typeof(WithViews)), JsonSerializable(typeof(int))]
 [JsonSerializable(typeof(byte[])), JsonSerializable(typeof(DateTimeOffset)), JsonSerializable(typeof(DayOfWeek))]
 internal sealed partial class GeneratedShapes : JsonSerializerContext;

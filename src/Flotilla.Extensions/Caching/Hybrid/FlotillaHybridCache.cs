@@ -106,8 +106,8 @@ internal sealed partial class FlotillaHybridCache(
     };
 
     /// <summary>
-    /// Runs a removal, and throws if the cluster refuses it for good. A removal that meets an outage is queued, so that failure is thrown
-    /// only if the application has asked for it.
+    /// Runs a removal, and throws if the cluster refuses it or is full. A removal that meets an outage is queued, so that failure is
+    /// thrown only if the application has asked for it.
     /// </summary>
     private static async ValueTask InvalidateAsync(FusionCacheEntryOptions defaults, Func<FusionCacheEntryOptions, ValueTask> remove)
     {
@@ -125,7 +125,7 @@ internal sealed partial class FlotillaHybridCache(
         // FusionCache wraps the failure. After a timeout of its own, the write goes on in the background.
         static bool IsQueued(Exception? failure) => failure switch
         {
-            FlotillaException { Outcome: not CallOutcome.Failed } or SyntheticTimeoutException => true,
+            FlotillaException { Outcome: not CallOutcome.Failed, Exhausted: ExhaustedResource.None } or SyntheticTimeoutException => true,
             _ => failure is FusionCacheDistributedCacheException && IsQueued(failure.InnerException),
         };
     }

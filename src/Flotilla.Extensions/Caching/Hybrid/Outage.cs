@@ -90,7 +90,10 @@ internal sealed partial class Outage(
         catch (FlotillaException failure) when (failure.Outcome != CallOutcome.Failed)
         {
             pending.Add(key, value, life, attempt, origin);
-            if (pending.MaxKeys is null && origin == WriteOrigin.Change)
+
+            // Without room for its record, the invalidation of a tag waits until an operator acts.
+            var isStuck = failure.Exhausted != ExhaustedResource.None && backplane.IsTag(key);
+            if ((pending.MaxKeys is null || isStuck) && origin == WriteOrigin.Change)
             {
                 LogLostChange(failure);
             }
@@ -192,7 +195,7 @@ internal sealed partial class Outage(
     private static partial void LogUnsent(ILogger logger, long count, string prefix);
 
     [LoggerMessage(29, LogLevel.Error,
-        "A removal or write in the hybrid cache {Prefix} has failed and is not retried, so other processes may serve the old value. "
+        "A removal or write in the hybrid cache {Prefix} has failed, so other processes may serve the old value. "
         + "This is logged once a minute: {Reason}")]
     private static partial void LogLost(ILogger logger, string prefix, string reason);
 }

@@ -13,4 +13,7 @@ public sealed class RecoveryRunTests
         string[] events = ["add shard", "remove shard", "recover", "restore", "key that has lost writes"];
         SeedBlock.Of(WholeRun.FirstRecoverySeed, quick: 1, full: 8, soak: 200).Pass(Coverage.Of(events));
     }
+
+    [Fact, Slow]
+    public void A_learner_that_was_added_just_before_the_loss_is_named_as_excluded() => Assert.Null(WholeRun.Run(19_000_088).Failure);
 }

@@ -44,7 +44,7 @@ internal sealed class RecoverShard(ClusterState cluster, PeerTransport transport
         }
 
         var best = survey.Survivors.FirstOrDefault();
-        var consequences = best is null ? ConsequencesOfDiscarding(route) : Consequences(route, best);
+        var consequences = best is null ? ConsequencesOfDiscarding(route) : Consequences(route, survey.Survivors);
 
         // The plan is a fingerprint of the survivors' logs. The operator sends it back with the confirmation, so that the recovery runs
         // only if nothing has changed since the dry run.
@@ -183,9 +183,12 @@ internal sealed class RecoverShard(ClusterState cluster, PeerTransport transport
         $"no replica of it is left, so it is retired, and other shards take its {route.Slots.Count} slots. "
         + $"Never start {string.Join(", ", route.Voters)} again with the old data";
 
-    private string Consequences(ShardRoute route, Surveyed best)
+    private string Consequences(ShardRoute route, Surveyed[] survivors)
     {
-        NodeId[] lost = [.. route.Voters.Concat(route.Members.Learners).Where(node => node != best.Node)];
+        // A replica that was added just before the loss is excluded too, although the route does not name it yet.
+        var best = survivors[0];
+        var members = route.Voters.Concat(route.Members.Learners).Union(survivors.Select(static replica => replica.Node));
+        NodeId[] lost = [.. members.Where(node => node != best.Node)];
         var warning = best.Log.Detail is { } text ? $". {text}" : "";
         return $"{best.Node} has the newest log, up to entry {best.Log.LastIndex} of term {best.Log.LastTerm}. "
             + "Writes that were acknowledged later, or in quorum and async by other nodes, are lost. "

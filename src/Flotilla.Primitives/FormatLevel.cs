@@ -179,6 +179,9 @@ public static class FormatLevel
     /// <summary>From this level on, a client gets cursors to start a retry or a purge, and to search all keys for queues.</summary>
     public const int QueueCursors = 11;
 
+    /// <summary>From this level on, a pattern of SORT in the sharded Redis database can't name a key of another database.</summary>
+    public const int SeparateDatabases = 11;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
     public const int Newest = 11;
 

@@ -59,6 +59,20 @@ public sealed class RedisDatabase
         return isValid ? Mark.Length + nameLength + 1 : 0;
     }
 
+    /// <summary>Why a client of the sharded database must not use a key, without an error code; null if it may.</summary>
+    public static string? RefusalOf(ReadOnlySpan<byte> key)
+    {
+        var length = PrefixLength(key);
+        if (length == 0)
+        {
+            return null;
+        }
+
+        var name = Encoding.ASCII.GetString(key[Mark.Length..(length - 1)]);
+        return $"a key of database 0 must not begin with {{redis:{name}}}, which is the prefix of another database. "
+            + $"To use that database, run SELECT {name}, and leave the prefix out";
+    }
+
     /// <summary>The number under which clients select the database with a prefix. A named one takes the place of database 0.</summary>
     public static long NumberOf(ReadOnlySpan<byte> prefix)
     {

@@ -1,3 +1,4 @@
+using Flotilla.Primitives;
 using Flotilla.Redis.Hashes;
 
 namespace Flotilla.Redis.Sorting;
@@ -42,6 +43,12 @@ internal sealed class KeyPattern(ReadOnlyMemory<byte> text)
             call.Spend(StepsOfLookup);
             call.SpendRead(text.Length + item.Length);
             byte[] key = [.. Prefix.Span, .. item.Span, .. suffix.Span];
+            if (call.Records is { IsDatabase: false, Level: >= FormatLevel.SeparateDatabases }
+                && RedisDatabase.RefusalOf(key) is { } refusal)
+            {
+                throw new CommandInterruptedException($"ERR {refusal}");
+            }
+
             if (!call.Records.MayUse(key))
             {
                 throw new CommandInterruptedException(OtherSlot);

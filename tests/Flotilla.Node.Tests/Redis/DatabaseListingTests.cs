@@ -16,7 +16,7 @@ public sealed class DatabaseListingTests
     {
         var cluster = await StartAsync(1);
         using var client = await cluster.RedisToAsync(0);
-        Assert.Equal(":3 *[$a ${redis:0}b ${z}] *[${redis:shop}e]", await CallAsync(client, "DBSIZE, KEYS *, KEYS {redis:shop}*"));
+        Assert.Equal(":3 *[$a ${redis:0}b ${z}] *[${redis:0}b]", await CallAsync(client, "DBSIZE, KEYS *, KEYS {redis:*"));
         Assert.Equal("+OK :2 *[$c $d] *[$0 *[$d]]", await CallAsync(client, "SELECT 1, DBSIZE, KEYS *, SCAN 0 MATCH d*"));
         Assert.Contains(" db=1 ", await CallAsync(client, "CLIENT INFO"), StringComparison.Ordinal);
         Assert.Equal("+OK $ +OK _ :0", await CallAsync(client, "SELECT 2, RANDOMKEY, FLUSHDB, RANDOMKEY, DBSIZE"));
@@ -62,7 +62,7 @@ public sealed class DatabaseListingTests
         Assert.Equal(":7", await CallAsync(client, "DBSIZE"));
         Assert.Matches("^.OK( -ERR .*upgrade finish.*){2}", await CallAsync(client, "SELECT 1, DBSIZE, FLUSHDB"));
         await cluster[0].Changes.FinishUpgradeAsync(MembershipSteps.ChangeTimeout).IsDoneAsync();
-        Assert.Equal(":2 +OK :3 $v", await CallAsync(client, "DBSIZE, SELECT 0, DBSIZE, GET {redis:1}c"));
+        Assert.Equal(":2 $v +OK :3", await CallAsync(client, "DBSIZE, GET c, SELECT 0, DBSIZE"));
     }
 
     [SimulatedFact(Seeds = "1")]

@@ -61,7 +61,7 @@ public sealed class RoundPlannerTests
     [Fact]
     public void All_commands_in_a_database_share_one_sub_batch()
     {
-        _client.DatabaseNumber = 1;
+        _client.Select(new DatabaseChoice(1));
         Assert.Equal("[set mget]", Plan("SET a 1", "MGET b c"));
     }
 

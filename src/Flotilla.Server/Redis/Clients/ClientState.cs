@@ -26,6 +26,7 @@ internal sealed class ClientState(ServerContext server, ClientEnds ends, Connect
         [.. Enumerable.Range(0, RedisDatabase.Numbers).Select(static number => RedisDatabase.Named($"{number}"))];
 
     private (string? UserName, RedisDatabase? Database) _userDatabase;
+    private RedisDatabase? _selectedByName; // It takes the place of database 0 until the next SELECT.
     private bool _hasDatabases;
     private bool _shardsKnowNoTouch;
     private long _checksLevelsAtMs;
@@ -85,8 +86,8 @@ internal sealed class ClientState(ServerContext server, ClientEnds ends, Connect
     /// <summary>The call options for the client's requests.</summary>
     public CallOptions Options => CallOptions.Default with { Caller = Caller, FailsFast = true };
 
-    /// <summary>The number that <c>SELECT</c> has chosen. Any thread may read it.</summary>
-    public int DatabaseNumber { get; set; }
+    /// <summary>The number that <c>SELECT</c> has chosen, which is 0 for a named database. Any thread may read it.</summary>
+    public int DatabaseNumber { get; private set; }
 
     /// <summary>The selected database; null for the sharded key space. Returns the same object until the database changes.</summary>
     public RedisDatabase? Database => DatabaseOf(DatabaseNumber);
@@ -154,8 +155,18 @@ internal sealed class ClientState(ServerContext server, ClientEnds ends, Connect
         }
 
         // Database 0 is the user's own or the server's default, if there is one. On the cluster port it is always the sharded key space.
-        return ends.IsCluster ? null : UserDatabase ?? server.DefaultDatabase;
+        return ends.IsCluster ? null : _selectedByName ?? UserDatabase ?? server.DefaultDatabase;
     }
+
+    /// <summary>Switches to a database.</summary>
+    public void Select(DatabaseChoice choice)
+    {
+        DatabaseNumber = choice.Number;
+        _selectedByName = choice.Named;
+    }
+
+    /// <summary>Whether <see cref="Select"/> would change nothing.</summary>
+    public bool HasSelected(DatabaseChoice choice) => choice.Number == DatabaseNumber && choice.Named?.Name == _selectedByName?.Name;
 
     /// <summary>The header for a batch of this client's commands, with its database and its protocol.</summary>
     public BatchHead HeadOf(BatchForm form, int replyBytes = RedisBatch.MaxReplyBytes) =>
@@ -204,7 +215,7 @@ internal sealed class ClientState(ServerContext server, ClientEnds ends, Connect
     {
         LastCaller = null;
         _userDatabase = default;
-        DatabaseNumber = 0;
+        Select(new DatabaseChoice(Number: 0));
         Silence = ReplySilence.None;
         IsNoTouch = false;
     }

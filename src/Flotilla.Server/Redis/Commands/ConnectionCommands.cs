@@ -67,17 +67,13 @@ internal static class ConnectionCommands
 
     private static ValueTask Select(RedisClient client, RespCommand command)
     {
-        if (!RespInteger.TryParse(command[1].Span, out var number))
+        if (DatabaseChoice.Parse(client.State, command[1].Span, out var error) is not { } choice)
         {
-            return client.Fail(DataErrors.NotInteger);
+            return client.Fail(error);
         }
 
-        if (number < 0 || number >= client.State.DatabaseCount)
-        {
-            return client.Fail(client.Ends.IsCluster ? "ERR SELECT is not allowed in cluster mode" : "ERR DB index is out of range");
-        }
-
-        client.State.DatabaseNumber = (int)number;
+        client.State.Select(choice);
+        client.Tracking.AfterSelect();
         return client.ReplyOk();
     }
 

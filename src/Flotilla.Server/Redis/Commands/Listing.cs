@@ -34,7 +34,6 @@ internal sealed class Listing
 
     private readonly RedisClient _client;
     private readonly ReadOnlyMemory<byte> _databasePrefix; // The database's key prefix; empty for the sharded database.
-    private readonly bool _isInDatabase; // Also true if a pattern in the sharded database spells out another database's prefix.
     private readonly IReadOnlyList<ReadOnlyMemory<byte>> _permittedPrefixes; // Sorted; none is a prefix of another.
 
     /// <summary>Lists what the client may read in its database.</summary>
@@ -49,7 +48,6 @@ internal sealed class Listing
         _client = client;
         _databasePrefix = database?.Prefix ?? default;
         prefix = RecordKeyOf(prefix);
-        _isInDatabase = RedisDatabase.PrefixLength(prefix.Span) > 0;
         _permittedPrefixes = client.Served.Authorizer?.PrefixesFor(client.State.Caller!, isWrite, prefix) ?? [prefix];
         IsForbidden = client.Served.Authorizer is { Mode: AuthMode.On }
             && client.State.Caller!.User?.May(isWrite, _permittedPrefixes[0].Span) == false;
@@ -65,10 +63,12 @@ internal sealed class Listing
     /// <summary>The slots whose records are listed; null for all slots.</summary>
     public SlotSet? Slots { get; init; }
 
+    private bool IsSharded => _databasePrefix.IsEmpty;
+
     /// <summary>A scan that returns no records, and reaches only the shards of the listed database.</summary>
-    private ScanRequest EmptyScan => _isInDatabase
-        ? ScanRequest.Nothing with { Prefix = _databasePrefix, From = RedisDatabase.Behind(_databasePrefix.Span) }
-        : ScanRequest.Nothing;
+    private ScanRequest EmptyScan => IsSharded
+        ? ScanRequest.Nothing
+        : ScanRequest.Nothing with { Prefix = _databasePrefix, From = RedisDatabase.Behind(_databasePrefix.Span) };
 
     /// <summary>A record's key as the client knows it, without the database's prefix.</summary>
     public ReadOnlyMemory<byte> KeyOf(Record record) => record.Key[_databasePrefix.Length..];
@@ -89,7 +89,7 @@ internal sealed class Listing
         }
 
         // A page that begins after a database starts at a key that ends with '~' (RedisDatabase.Behind).
-        var beginsAfterDatabase = !_isInDatabase && from.Span.StartsWith(RedisDatabase.Mark) && from.Span[^1] == '~';
+        var beginsAfterDatabase = IsSharded && from.Span.StartsWith(RedisDatabase.Mark) && from.Span[^1] == '~';
         count = beginsAfterDatabase ? Math.Min(count, RecordsBehindDatabase) : count;
         var request = new ScanRequest(from, _permittedPrefixes[prefixIndex], count, PageBytes) { OmitsValues = true };
         var page = await _client.Served.Gateway.ScanAsync(request, _client.State.Options with { Slots = Slots });
@@ -109,7 +109,7 @@ internal sealed class Listing
     {
         var hasDatabases = _client.State.HasDatabases;
         var seesWholeDatabase = _permittedPrefixes is [var onlyPrefix] && onlyPrefix.Length <= _databasePrefix.Length;
-        if (!seesWholeDatabase || (_isInDatabase && !hasDatabases))
+        if (!seesWholeDatabase || (!IsSharded && !hasDatabases))
         {
             return null;
         }
@@ -185,10 +185,10 @@ internal sealed class Listing
     {
         if (!_client.State.HasDatabases)
         {
-            return _databasePrefix.IsEmpty ? page : NeedsUpgrade;
+            return IsSharded ? page : NeedsUpgrade;
         }
 
-        return _isInDatabase ? page : WithoutDatabases(page);
+        return IsSharded ? WithoutDatabases(page) : page;
     }
 
     /// <summary>Drops the records of databases. If the page ends within a database, the next page begins after that database.</summary>

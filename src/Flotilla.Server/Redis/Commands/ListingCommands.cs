@@ -44,6 +44,12 @@ internal static class ListingCommands
             return;
         }
 
+        if (RefusalOf(client, pattern) is { } refusal)
+        {
+            reply.WriteError(refusal);
+            return;
+        }
+
         // Cursor 0 starts at the empty key, which sorts before all others.
         var from = cursor == 0 ? [] : await client.Server.Cursors.FindAsync(cursor);
         if (from is null)
@@ -72,8 +78,13 @@ internal static class ListingCommands
         }
     }
 
-    private static ValueTask KeysAsync(RedisClient client, RespCommand command) =>
-        KeysAsync(client, new Listing(client, Glob.PrefixOf(command[1])), command[1]);
+    private static ValueTask KeysAsync(RedisClient client, RespCommand command) => RefusalOf(client, command[1]) is { } refusal
+        ? client.Fail(refusal)
+        : KeysAsync(client, new Listing(client, Glob.PrefixOf(command[1])), command[1]);
+
+    // A client that looks for the keys of another database must not conclude from an empty result that there are none.
+    private static string? RefusalOf(RedisClient client, ReadOnlyMemory<byte> pattern) =>
+        client.State.Database is null && RedisDatabase.RefusalOf(Glob.PrefixOf(pattern).Span) is { } refusal ? $"ERR {refusal}" : null;
 
     /// <summary>Replies with the first keys that match a pattern.</summary>
     public static async ValueTask KeysAsync(RedisClient client, Listing listing, ReadOnlyMemory<byte> pattern, long maxKeys = int.MaxValue)

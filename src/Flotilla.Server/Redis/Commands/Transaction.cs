@@ -97,7 +97,7 @@ internal sealed class Transaction
         var data = entry.Data ?? (client.State.Database is null ? null : DataCommand.Find(command[0].Span));
         var listsAllShards = entry.IsListing && data is null;
         var selectsOtherDatabase = entry.Name == "select"
-            && RespInteger.TryParse(command[1].Span, out var number) && number != client.State.DatabaseNumber;
+            && DatabaseChoice.Parse(client.State, command[1].Span, out _) is { } choice && !client.State.HasSelected(choice);
         _bytes = Math.Min(_bytes + command.Bytes, LargeBatch.MaxBytes + 1); // Capped, so that the sum can't overflow.
         _localCommands += data is null ? 1 : 0;
         if (listsAllShards || selectsOtherDatabase)

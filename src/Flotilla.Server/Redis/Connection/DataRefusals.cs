@@ -1,4 +1,5 @@
 using Flotilla.Primitives;
+using Flotilla.Redis;
 using Flotilla.Server.Redis.Clients;
 using Flotilla.Server.Redis.PubSub;
 using Flotilla.Wire.Resp;
@@ -10,7 +11,38 @@ internal static class DataRefusals
 {
     /// <summary>The error for a command that the cluster cannot execute; null if the command may be sent.</summary>
     public static string? Of(RedisClient client, RedisCommand entry, RespCommand command) =>
-        OfNewCommand(client, entry, command) ?? OfCopy(client, entry, command) ?? OfShardedMessage(client, entry);
+        OfKeys(client, entry, command)
+        ?? OfNewCommand(client, entry, command)
+        ?? OfCopy(client, entry, command)
+        ?? OfShardedMessage(client, entry);
+
+    // All databases share one key space, so a key of the sharded database that has the prefix of another would name a record there.
+    private static string? OfKeys(RedisClient client, RedisCommand entry, RespCommand command)
+    {
+        var namesRecords = entry.Data is not null || entry.Name == "watch";
+        if (!namesRecords || client.State.Database is not null)
+        {
+            return null;
+        }
+
+        // Some commands must be parsed to find their keys, so that is done only if an argument has such a prefix.
+        KeyPositions? keys = null;
+        for (var i = 1; i < command.Count; i++)
+        {
+            if (RedisDatabase.PrefixLength(command[i].Span) == 0)
+            {
+                continue;
+            }
+
+            keys ??= entry.KeysIn(command);
+            if (keys.Value.Contains(i))
+            {
+                return $"ERR {RedisDatabase.RefusalOf(command[i].Span)}";
+            }
+        }
+
+        return null;
+    }
 
     // SPUBLISH needs a finished upgrade. A node of an earlier release would show its message to the subscribers of patterns.
     private static string? OfShardedMessage(RedisClient client, RedisCommand entry)

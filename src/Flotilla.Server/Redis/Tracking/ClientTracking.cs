@@ -141,6 +141,20 @@ internal sealed class ClientTracking(RedisClient client)
         }
     }
 
+    /// <summary>
+    /// Flushes the cache of a <c>BCAST</c> client that has selected or left a named database. From now on it gets the invalidations of its
+    /// new database 0, and no longer those of the old one.
+    /// </summary>
+    /// <remarks>Callers need not check <see cref="IsActive"/>.</remarks>
+    public void AfterSelect()
+    {
+        if (Session is { Options.IsBroadcast: true } session && !session.DefaultDatabase.Span.SequenceEqual(DefaultDatabase().Span))
+        {
+            Tracker.Hold(session, DefaultDatabase());
+            Tracker.FlushAll(session);
+        }
+    }
+
     /// <inheritdoc cref="InvalidationSender.SendFlushesDuringAsync"/>
     /// <remarks>Callers need not check <see cref="IsActive"/>.</remarks>
     public ValueTask<T> SendFlushesDuringAsync<T>(ValueTask<T> request)
@@ -284,14 +298,9 @@ internal sealed class ClientTracking(RedisClient client)
         return isWanted && (!data.IsWrite || data.IsScript);
     }
 
-    private bool CanTrack(ReadOnlySpan<byte> key)
-    {
-        // A client of the sharded key space can name a record of a database by its full key. Events would be reported under another name.
-        var hasOtherName = RedisDatabase.PrefixLength(key) != client.State.Prefix.Length;
-        var mayRead = client.Served.Authorizer is not { Mode: AuthMode.On } authorizer
-            || authorizer.HasPermission(client.State.Caller, isWrite: false, key);
-        return mayRead && !hasOtherName;
-    }
+    private bool CanTrack(ReadOnlySpan<byte> key) =>
+        client.Served.Authorizer is not { Mode: AuthMode.On } authorizer
+        || authorizer.HasPermission(client.State.Caller, isWrite: false, key);
 
     private Invalidation InvalidationOf(ReadOnlyMemory<byte> key) => new(key.ToArray(), client.State.Prefix.Length);
 

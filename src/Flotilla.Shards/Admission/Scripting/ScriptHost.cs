@@ -394,14 +394,17 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
                     + $"and a command up to {RedisBatch.MaxArguments} arguments";
             }
 
-            if (keys.Contains(at) && !records.IsDatabase && !records.MayUse(arguments[at]))
+            if (keys.Contains(at) && !records.IsDatabase && RefusalOfShardedKey(arguments[at]) is { } refusal)
             {
-                return OtherSlot;
+                return refusal;
             }
         }
 
         return null;
     }
+
+    private string? RefusalOfShardedKey(ReadOnlyMemory<byte> key) =>
+        RedisDatabase.RefusalOf(key.Span) ?? (records.MayUse(key) ? null : OtherSlot);
 
     private bool NamesOtherDatabase(ReadOnlyMemory<byte>[] copy)
     {

@@ -199,7 +199,7 @@ internal sealed class ScriptListing(StateMachine machine, ChangeSet changes, Wor
         Work += comparisons;
         if (Work >= MaxComparisons)
         {
-            Exceeded = "this pattern would onKey too long";
+            Exceeded = "this pattern would take too long";
         }
 
         if (matches && (walk.Type is null || walk.Type == RecordTypes.NameOf(record.Type)))

@@ -2,6 +2,7 @@ using System.Runtime.InteropServices;
 using System.Security.Cryptography;
 using System.Text;
 using Flotilla.Client;
+using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
 using Microsoft.Extensions.Logging;
 
@@ -43,9 +44,7 @@ internal sealed record LockStore(IFlotillaDatabase Database, string Prefix, Time
     public string FolderOf(string name, string longestPart)
     {
         ArgumentNullException.ThrowIfNull(name);
-        var open = name.IndexOf('{', StringComparison.Ordinal);
-        var close = name.IndexOf('}', open + 1);
-        var tag = open >= 0 && close > open + 1 ? name[(open + 1)..close] : name;
+        var tag = LockKeys.TagOf(name);
 
         // A tag with an unpaired surrogate does not survive the round trip through UTF-8.
         var isValidTag = tag is not ("" or ['}', ..]) && Encoding.UTF8.GetString(Encoding.UTF8.GetBytes(tag)) == tag;

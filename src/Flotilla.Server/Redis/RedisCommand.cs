@@ -30,7 +30,7 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
         [
             .. ConnectionCommands.All, ClientCommands.Client, .. ServerCommands.All, Introspection.Command, InfoCommand.Info,
             .. ClusterCommands.All, .. ListingCommands.All, .. Transaction.All, .. Subscriptions.All, ScriptCommands.Command,
-            SlowLogCommands.Command, .. InspectionCommands.All, .. onReplicas.Select(Of),
+            SlowLogCommands.Command, .. FlushCommands.All, .. InspectionCommands.All, .. onReplicas.Select(Of),
         ];
         All = [.. all.OrderBy(static command => command.Name, StringComparer.Ordinal)];
         Table = new(all);

@@ -123,17 +123,21 @@ public sealed class BacklogTests
     }
 
     [SimulatedFact, Slow]
-    public async Task FLUSHDB_keeps_what_is_written_after_it_began()
+    public async Task FLUSHDB_of_a_large_unsharded_database_is_atomic()
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
         using var flusher = await OpenAsync(cluster, 0);
         using var writer = await OpenAsync(cluster, 1);
         _ = await flusher.CallAsync("EVAL", "for i = 10000, 21999 do redis.call('set', i, 'old') end", "0");
+        _ = await flusher.CallAsync("RPUSH", "z", "old");
         var flush = flusher.CallAsync("FLUSHDB");
-        await Claim.WithinAsync(1, async () => await writer.CallAsync("EXISTS", "10000") == ":0", "the first key is deleted");
-        Assert.Equal("+OK +OK", await CallAsync(writer, "SET 21999 new", "SET later new"));
-        Assert.False(flush.IsCompleted);
-        Assert.Equal("+OK *[$21999 $later]", $"{await flush} {await writer.CallAsync("KEYS", "*")}");
+        while (await writer.CallAsync("EXISTS", "10000") == ":1")
+        {
+            Assert.False(flush.IsCompleted && await writer.CallAsync("EXISTS", "10000") == ":1");
+        }
+
+        Assert.Equal(":0 +OK +OK :1", await CallAsync(writer, "DBSIZE", "SET 21999 new", "SET later new", "RPUSH z new"));
+        Assert.Equal("+OK *[$21999 $later $z]", $"{await flush} {await writer.CallAsync("KEYS", "*")}");
     }
 
     [SimulatedFact(Seeds = "1")]

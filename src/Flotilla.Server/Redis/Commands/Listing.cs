@@ -122,18 +122,6 @@ internal sealed class Listing
     }
 
     /// <summary>
-    /// Asks each shard how far its history has got (<c>ShardMoment</c>), with a scan that begins after the listed keys. Shards in the modes
-    /// quorum and async, or of an earlier release, do not report it.
-    /// </summary>
-    public ValueTask<ScanAnswer> ReadMomentsAsync()
-    {
-        var prefix = _permittedPrefixes[0];
-        var afterListedKeys = Prefixes.Behind(prefix.Span) ?? HiddenRange.Behind.ToArray();
-        var request = new ScanRequest(afterListedKeys, prefix, Limit: 1, MaxBytes: 1) { OmitsValues = true, TellsMoment = true };
-        return _client.Served.Gateway.ScanAsync(request, _client.State.Options with { Slots = Slots });
-    }
-
-    /// <summary>
     /// Passes each page to a function, until the listing ends or <paramref name="isEnough"/> returns true. Returns the first error.
     /// </summary>
     public async ValueTask<string?> ForEachPageAsync(

@@ -2,16 +2,13 @@ using Flotilla.Data;
 using Flotilla.Redis;
 using Flotilla.Redis.Keys;
 using Flotilla.Server.Redis.Clients;
-using Flotilla.Server.Redis.Pipeline;
 using Flotilla.Shards.Requests;
-using Flotilla.Shards.Requests.Batches;
-using Flotilla.Shards.State.Records;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis.Commands;
 
 /// <summary>
-/// The commands that visit all records of a <see cref="Listing"/>, such as <c>SCAN</c> and <c>FLUSHDB</c>. They see no consistent snapshot,
+/// The commands that visit all records of a <see cref="Listing"/>, such as <c>SCAN</c> and <c>KEYS</c>. They see no consistent snapshot,
 /// because each shard is read at a different time.
 /// </summary>
 internal static class ListingCommands
@@ -31,8 +28,6 @@ internal static class ListingCommands
         new("keys", 2, ["readonly"], KeysAsync) { IsListing = true },
         new("dbsize", 1, ["readonly", "fast"], static (client, _) => CountAsync(client, new Listing(client))) { IsListing = true },
         new("randomkey", 1, ["readonly"], RandomKey.RunAsync) { IsListing = true },
-        new("flushdb", -1, ["write"], DeleteAllAsync) { IsListing = true },
-        new("flushall", -1, ["write"], DeleteAllAsync) { IsListing = true },
     ];
 
     private static async ValueTask ScanAsync(RedisClient client, RespCommand command)
@@ -145,106 +140,6 @@ internal static class ListingCommands
             return default;
         });
         await (problem is null ? client.ReplyWith(count) : client.Fail(problem));
-    }
-
-    private static async ValueTask DeleteAllAsync(RedisClient client, RespCommand command)
-    {
-        var hasValidOptions = command.Count == 1
-            || (command.Count == 2 && (RespArguments.Is(command[1], "async") || RespArguments.Is(command[1], "sync")));
-        if (!hasValidOptions)
-        {
-            client.Reply.WriteError(DataErrors.Syntax);
-            return;
-        }
-
-        // First read how far each shard's history has got (its moment), so that records written after the flush began survive it.
-        var isAll = RespArguments.Is(command[0], "flushall");
-        var listings = ToFlush(client, isAll).ToList();
-        var starts = await Task.WhenAll(listings.Select(static listing => listing.ReadMomentsAsync().AsTask()));
-        if (Array.Find(starts, static start => start.Code != ResultCode.Ok) is { } refused)
-        {
-            client.Reply.WriteError(RedisErrors.Of(refused));
-            return;
-        }
-
-        client.NoteFlush(isAll ? "flushall" : "flushdb");
-        if (!isAll && await TryFlushAtOnceAsync(client, command))
-        {
-            return;
-        }
-
-        var hasDeleted = false;
-        string? problem = null;
-        foreach (var (listing, start) in listings.Zip(starts))
-        {
-            var moments = start.Moments.Select(static moment => new ShardMoment(moment)).ToList();
-            problem ??= await listing.ForEachPageAsync(page => DeleteAsync([.. page.SelectMany(record => DeleteOf(record, moments))]));
-        }
-
-        if (problem is not null && hasDeleted)
-        {
-            problem = $"UNCERTAIN only some of the keys were deleted: {problem}";
-        }
-
-        await (problem is null ? client.ReplyOk() : client.Fail(problem));
-
-        async ValueTask<string?> DeleteAsync(Command[] deletes)
-        {
-            var answers = deletes.Length == 0 ? [] : await client.Served.Gateway.ExecuteManyAsync(deletes, client.State.Options);
-            hasDeleted |= Array.Exists(answers, static answer => answer.Result.Code.MayHaveWritten());
-
-            // If no delete has failed, Find returns the default answer, whose code is Ok.
-            var failed = Array.Find(
-                answers, static answer => answer.Result.Code is not (ResultCode.Ok or ResultCode.NotFound or ResultCode.VersionMismatch));
-            return failed.Result.Code == ResultCode.Ok ? null : RedisErrors.Of(in failed);
-        }
-    }
-
-    // The delete for one listed record, or none if the record was written after the flush began.
-    private static Command[] DeleteOf(Record record, List<ShardMoment> moments)
-    {
-        if (moments.Find(moment => moment.Has(record.Key.Span)) is not { } flushStart)
-        {
-            return [Command.Delete(record.Key)]; // A shard that reports no moment can't compare versions.
-        }
-
-        // Delete only the version that was listed, so that a later write survives.
-        return flushStart.Precedes(in record) ? [] : [Command.CompareAndDelete(record.Key, record.Version)];
-    }
-
-    /// <summary>
-    /// Runs <c>FLUSHDB</c> as one atomic command, and replies. Returns false, without any effect, if the database is sharded or large, or
-    /// if the client may write only a part of it.
-    /// </summary>
-    private static async ValueTask<bool> TryFlushAtOnceAsync(RedisClient client, RespCommand command)
-    {
-        if (client.State.Database is null
-            || client.Served.Authorizer?.HasPermission(client.State.Caller, isWrite: true, client.State.Prefix.Span) == false)
-        {
-            return false;
-        }
-
-        var flush = RedisBatch.Of([[command[0]]], [], new BatchHead(BatchForm.Transaction, client.State.Prefix));
-        var answer = await BatchSender.SendWithLargestReplyAsync(client.State, flush);
-        if (answer.Result.Code is ResultCode.BadRequest or ResultCode.UnsupportedInMode or ResultCode.NeedsUpgrade)
-        {
-            return false;
-        }
-
-        await (answer.Result.Code == ResultCode.Ok ? client.ReplyOk() : client.Fail(RedisErrors.Of(in answer)));
-        return true;
-    }
-
-    /// <summary>
-    /// The databases to flush: the client's own, and for <c>FLUSHALL</c> the other numbered ones that it may write. Named databases belong
-    /// to other clients.
-    /// </summary>
-    private static IEnumerable<Listing> ToFlush(RedisClient client, bool isAll)
-    {
-        var own = new Listing(client, client.State.Database, default, isWrite: true);
-        var others = Enumerable.Range(0, isAll ? client.State.DatabaseCount : 0).Where(number => number != client.State.DatabaseNumber)
-            .Select(number => new Listing(client, client.State.DatabaseOf(number), default, isWrite: true));
-        return others.Where(other => !other.IsForbidden && client.State.HasDatabases).Prepend(own);
     }
 
     private static string TypeNameOf(Record record) => RecordTypes.NameOf(RecordTypes.Of(record.Value.Span));

@@ -11,7 +11,7 @@ namespace Flotilla.Bench.Scenarios;
 /// <summary>How fast a shard that is larger than memory is transferred.</summary>
 internal static class ShippingScenarios
 {
-    private const string InDatabase = "{redis:1}key:";
+    private const string DatabasePrefix = "{redis:1}";
     private const int FullLoadClients = 50;
 
     public static IEnumerable<Scenario> All =>
@@ -179,19 +179,19 @@ internal static class ShippingScenarios
     /// <summary>Returns the database's shard.</summary>
     private static async Task<int> FillDatabaseAsync(Trial trial)
     {
-        await trial.SendAllAsync(Commands.ForEach($"SET {InDatabase}<i> {trial.RandomValue}", trial.Records));
+        await trial.SendAllAsync(Commands.ForEach($"SET key:<i> {trial.RandomValue}", trial.Records) with { Databases = [1] });
         return (await OwnerAsync(trial.Nodes))!.Id;
     }
 
     private static Task<ILoad> OpenWritersAsync(Trial trial) =>
-        RespLoad.OpenAsync(trial.Nodes, new Commands($"SET {InDatabase}<{trial.Records}> {trial.RandomValue}", trial.Clients));
+        RespLoad.OpenAsync(trial.Nodes, new Commands($"SET key:<{trial.Records}> {trial.RandomValue}", trial.Clients) { Databases = [1] });
 
     private static async Task<bool> HasLeftAsync(NodeCluster nodes, int source) =>
         await OwnerAsync(nodes) is { } owner && owner.Id != source;
 
     private static async Task<ShardDocument?> OwnerAsync(NodeCluster nodes)
     {
-        var slot = KeySlot.Of(Encoding.UTF8.GetBytes(InDatabase));
+        var slot = KeySlot.Of(Encoding.UTF8.GetBytes(DatabasePrefix));
         return (await nodes.ShardsAsync()).FirstOrDefault(shard => shard.Ranges.Any(range => range[0] <= slot && slot <= range[1]));
     }
 

@@ -21,7 +21,8 @@ public enum FlotillaChangeKind
     Heartbeat,
 
     /// <summary>
-    /// Reported instead of <see cref="Heartbeat"/> while the node knows no leader for at least one shard. Changes may be delayed.
+    /// Reported instead of <see cref="Heartbeat"/> while the node knows no leader for at least one shard, or a shard can't write that its
+    /// records have expired. Changes may be delayed.
     /// </summary>
     Stalled,
 }

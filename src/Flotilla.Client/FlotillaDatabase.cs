@@ -184,14 +184,14 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
         await using var end = events.ConfigureAwait(false);
         while (await NextAsync(events, cancel).ConfigureAwait(false))
         {
-            var (change, allShardsHaveLeader) = events.Current;
+            var (change, isCurrent) = events.Current;
             if (change is not null)
             {
                 yield return ChangeOf(change);
             }
             else if (options.Heartbeat is not null)
             {
-                var kind = allShardsHaveLeader ? FlotillaChangeKind.Heartbeat : FlotillaChangeKind.Stalled;
+                var kind = isCurrent ? FlotillaChangeKind.Heartbeat : FlotillaChangeKind.Stalled;
                 yield return new FlotillaChange(kind, default, default, RecordVersion.None, watch.Cursor!);
             }
         }

@@ -115,8 +115,8 @@ public sealed class FlotillaWatch : IDisposable
         return new FlotillaWatch(options, query, watchOptions.From, http, client.Limit);
     }
 
-    /// <summary>Returns changes and heartbeats. A heartbeat has a null change, and says whether all shards have a leader.</summary>
-    internal async IAsyncEnumerable<(WatchedChange? Change, bool IsLed)> ReadWithHeartbeatsAsync(
+    /// <summary>Returns changes and heartbeats. A heartbeat has a null change, and says whether all shards deliver them.</summary>
+    internal async IAsyncEnumerable<(WatchedChange? Change, bool IsCurrent)> ReadWithHeartbeatsAsync(
         [EnumeratorCancellation] CancellationToken cancel)
     {
         var began = _time.GetTimestamp();
@@ -146,7 +146,8 @@ public sealed class FlotillaWatch : IDisposable
                     retryPolicy.Heard(_time.GetElapsedTime(began), isLed: isHeartbeat ? allShardsHaveLeader : null);
                     if (isHeartbeat)
                     {
-                        yield return (null, allShardsHaveLeader);
+                        // No other endpoint would help with a shard that can't write, so the retry policy does not learn of it.
+                        yield return (null, allShardsHaveLeader && !reported.Data.Contains("\"overdue\":", StringComparison.Ordinal));
                     }
 
                     // A node that keeps reporting shards without a leader may be partitioned from the cluster. So other endpoints are

@@ -158,6 +158,9 @@ public interface IWatchStream : IAsyncDisposable
     /// <summary>Shards without a known leader. Their new events can't be delivered now.</summary>
     IReadOnlyList<ShardId> Leaderless { get; }
 
+    /// <summary>Shards in which records have expired without an event, because the shard can't write.</summary>
+    IReadOnlyList<ShardId> Overdue => [];
+
     /// <summary>Whether the reader has taken all its events before a mark.</summary>
     bool HasReached(WatchMark mark) => false;
 

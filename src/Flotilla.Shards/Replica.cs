@@ -313,6 +313,9 @@ public sealed class Replica
     /// <inheritdoc cref="TimeEntries.ProposeTime"/>
     public void ProposeTime(ClockReading clock) => _timeEntries.ProposeTime(clock);
 
+    /// <inheritdoc cref="TimeEntries.DueAt"/>
+    public Instant TimeEntryDueAt(ClockReading clock) => _timeEntries.DueAt(clock);
+
     /// <inheritdoc cref="CacheKeeper.ReleaseMemory"/>
     public void ReleaseMemory() => _cache.ReleaseMemory();
 

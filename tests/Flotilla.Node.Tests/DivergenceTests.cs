@@ -1,4 +1,5 @@
 using Flotilla.Node.Tests.Clusters;
+using Flotilla.Node.Tests.Redis;
 using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using Flotilla.Wire.Peers;
@@ -73,16 +74,31 @@ public sealed class DivergenceTests
         await Claim.WithinAsync(5, () => !cluster.Nodes().Any(static node => node.Warns("replicas differ")), "the problem is gone");
     }
 
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_key_that_expires_while_the_replicas_differ_does_not_stay_in_a_client_side_cache()
+    {
+        var cluster = await DivergeAsync(lost: 1, onTop: 10, Command.Put("session"u8.ToArray(), "valid"u8.ToArray(), ttlMs: 30_000));
+        await Claim.WithinAsync(1.5, () => cluster[1].Warns("replicas differ"), "it is found");
+        using var client = await cluster.TrackAsync(1);
+        var leftMs = long.Parse((await client.ExchangeAsync("PTTL session"))[1..], provider: null);
+        Assert.Equal("!session", await client.InvalidatedAsync(seconds: (leftMs / 1000.0) + 3));
+    }
+
     private static async Task RemoveWitnessAsync(SimulatedCluster cluster)
     {
         var removed = await cluster[1].Changes.RemoveNodeAsync(SimulatedCluster.Id(0), ShardChoice.All, Timeout);
         Assert.Equal((ChangeCode.Done, null), (removed.Code, removed.Detail));
     }
 
-    private static async Task<SimulatedCluster> DivergeAsync(int lost, int onTop)
+    private static async Task<SimulatedCluster> DivergeAsync(int lost, int onTop, Command? sharedWrite = null)
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
         await cluster[0].Gateway.WriteAsync("k", "old");
+        if (sharedWrite is { } write)
+        {
+            Assert.Equal(ResultCode.Ok, (await cluster[0].Gateway.ExecuteAsync(write, CallOptions.Default)).Result.Code);
+        }
+
         await Claim.WithinAsync(2, () => cluster.Nodes().All(static node => node.Replica().IsQuiet), "all have the write");
         await cluster[2].StopAsync();
         await cluster[1].StopAsync();

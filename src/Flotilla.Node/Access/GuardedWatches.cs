@@ -45,6 +45,8 @@ public sealed class GuardedWatches(IWatches watches, Authorizer authorizer) : IW
 
         public IReadOnlyList<ShardId> Leaderless => stream.Leaderless;
 
+        public IReadOnlyList<ShardId> Overdue => stream.Overdue;
+
         public bool HasReached(WatchMark mark) => stream.HasReached(mark);
 
         public WatchEvent? TryTake()

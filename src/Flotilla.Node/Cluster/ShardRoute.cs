@@ -62,6 +62,7 @@ internal sealed class ShardRoute : IRoute
     private ShardMembers _members;
     private ShardFacts _facts;
     private ILocalReplica? _local;
+    private volatile bool _isOverdue;
 
     /// <summary>Creates the route of a shard whose leader is not known yet.</summary>
     public ShardRoute(ShardId shard, GroupId group, ShardMembers members, SlotSet slots, ILocalReplica? local)
@@ -93,6 +94,13 @@ internal sealed class ShardRoute : IRoute
     {
         get => Volatile.Read(ref _facts);
         set => Volatile.Write(ref _facts, value);
+    }
+
+    /// <summary>The last replica that answered a watch has said that the shard can't write the expiry of its records.</summary>
+    public bool IsOverdue
+    {
+        get => _isOverdue;
+        set => _isOverdue = value;
     }
 
     /// <summary>The slots that the shard owns.</summary>

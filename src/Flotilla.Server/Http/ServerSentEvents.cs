@@ -1,10 +1,12 @@
 using System.Buffers;
 using System.IO.Pipelines;
 using System.Text;
+using System.Text.Json;
 using Flotilla.Contracts.Http;
 using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Shards.State.Watching;
+using Flotilla.Topology;
 
 namespace Flotilla.Server.Http;
 
@@ -102,15 +104,25 @@ internal static class ServerSentEvents
         var json = JsonScratch.Begin(out var writer);
         writer.WriteStartObject();
         writer.WriteString("cursor"u8, cursor);
-        writer.WriteStartArray("leaderless"u8);
-        foreach (var shard in stream.Leaderless)
+        WriteShards(writer, "leaderless"u8, stream.Leaderless);
+        if (stream.Overdue is [_, ..] overdue)
+        {
+            WriteShards(writer, "overdue"u8, overdue);
+        }
+
+        writer.WriteEndObject();
+        Write(output, cursor, "heartbeat"u8, json.Written);
+    }
+
+    private static void WriteShards(Utf8JsonWriter writer, ReadOnlySpan<byte> name, IReadOnlyList<ShardId> shards)
+    {
+        writer.WriteStartArray(name);
+        foreach (var shard in shards)
         {
             writer.WriteNumberValue(shard.Value);
         }
 
         writer.WriteEndArray();
-        writer.WriteEndObject();
-        Write(output, cursor, "heartbeat"u8, json.Written);
     }
 
     /// <summary>Writes an event whose data is JSON, which has no line breaks. Returns how many bytes that took.</summary>

@@ -20,6 +20,16 @@ internal sealed class TimeEntries(ReplicaContext context, WaitingReads reads) : 
     /// <summary>When <see cref="Drive"/> has work.</summary>
     public Instant NextDeadline { get; private set; } = Instant.Never;
 
+    /// <summary>
+    /// Since when, or from when on, the log needs another entry for something to expire; never if nothing waits for the time. Followers
+    /// know this too. It does not stay in the past while the shard can write.
+    /// </summary>
+    public Instant DueAt(ClockReading clock)
+    {
+        var dueMs = Math.Max(Machine.NextTimeMs, Machine.LogTimeMs);
+        return dueMs == NothingDue ? Instant.Never : clock.Now.PlusMs(dueMs - Context.LogClock.Estimate(clock));
+    }
+
     /// <summary>Proposes an entry with nothing but a stamp, if this replica leads. It advances the applied index.</summary>
     public void ProposeTime(ClockReading clock)
     {

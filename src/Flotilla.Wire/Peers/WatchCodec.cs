@@ -59,7 +59,13 @@ internal static class WatchCodec
 
     public static Proto.WatchResult ToProto(WatchReply reply)
     {
-        var proto = new Proto.WatchResult { Code = (uint)reply.Code, Through = reply.Reached.Through.Value, Next = reply.Reached.Next };
+        var proto = new Proto.WatchResult
+        {
+            Code = (uint)reply.Code,
+            Through = reply.Reached.Through.Value,
+            Next = reply.Reached.Next,
+            IsOverdue = reply.IsOverdue,
+        };
         foreach (var read in reply.Events)
         {
             proto.Events.Add(new Proto.Event
@@ -92,7 +98,7 @@ internal static class WatchCodec
         }
 
         Check.That(events.Length == 0 || events[^1].After <= reached, "events lie behind where they end");
-        return new WatchReply((PullCode)proto.Code, reached, events);
+        return new WatchReply((PullCode)proto.Code, reached, events) { IsOverdue = proto.IsOverdue };
     }
 
     private static ShardEvent Read(Proto.Event proto)

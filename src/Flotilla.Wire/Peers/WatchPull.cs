@@ -73,6 +73,9 @@ public sealed record WatchPull(
 /// <param name="Events">The events in order.</param>
 public sealed record WatchReply(PullCode Code, EventPosition Reached, IReadOnlyList<ShardEvent> Events)
 {
+    /// <summary>Records have expired, but the shard can't write the entry that makes their events.</summary>
+    public bool IsOverdue { get; init; }
+
     /// <summary>A reply with only a code.</summary>
     public static WatchReply Of(PullCode code) => new(code, default, []);
 }

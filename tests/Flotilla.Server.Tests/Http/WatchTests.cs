@@ -39,6 +39,15 @@ public sealed class WatchTests
     }
 
     [Fact]
+    public async Task A_heartbeat_lists_the_shards_that_cannot_write_their_expiries()
+    {
+        await using var watches = await FakeWatches.StartAsync();
+        watches.Overdue.Add(new ShardId(3));
+        using var reader = await watches.ReadAsync("/watch");
+        Assert.Equal("""data: {"cursor":"c0","leaderless":[2],"overdue":[3]}""", (await EventAsync(reader))[^1]);
+    }
+
+    [Fact]
     public async Task Without_values_a_put_has_the_digest_of_its_value_however_long_that_is()
     {
         await using var watches = await FakeWatches.StartAsync();
@@ -297,6 +306,8 @@ public sealed class WatchTests
 
         public (string Bytes, bool IsKey, string? From) Requested { get; private set; }
 
+        public List<ShardId> Overdue => _stream.OverdueShards;
+
         public int Waiting => _stream.Events.Count;
 
         public static async Task<FakeWatches> StartAsync(
@@ -376,6 +387,10 @@ public sealed class WatchTests
         public ShardId EndShard => End == WatchEnd.Mode ? new ShardId(2) : default;
 
         public IReadOnlyList<ShardId> Leaderless => [new ShardId(2)];
+
+        public List<ShardId> OverdueShards { get; } = [];
+
+        public IReadOnlyList<ShardId> Overdue => OverdueShards;
 
         public WatchEvent? TryTake()
         {

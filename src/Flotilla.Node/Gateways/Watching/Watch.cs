@@ -62,6 +62,9 @@ internal sealed class Watch : IWatchStream
     /// <inheritdoc/>
     public IReadOnlyList<ShardId> Leaderless => _services.LeaderlessShards();
 
+    /// <inheritdoc/>
+    public IReadOnlyList<ShardId> Overdue => _services.OverdueShards();
+
     private bool HasNews => _ending is not null || _step is not null || _catchUp is { HasStep: true } || _subscription is { IsIdle: false };
 
     /// <inheritdoc/>

@@ -51,12 +51,13 @@ internal sealed class WatchServer(RescuedValues rescued)
         try
         {
             var deadline = NodeClock.Now.PlusMs(waitMs);
-            return pull.Kind switch
+            var reply = pull.Kind switch
             {
                 PullKind.End => await EndAsync(route, local, deadline),
                 PullKind.Freeze => await FreezeAsync(local, pull, deadline),
                 _ => await EventsAsync(local, pull, deadline, cancellation),
             };
+            return local.Feed.IsOverdue ? reply with { IsOverdue = true } : reply;
         }
         finally
         {

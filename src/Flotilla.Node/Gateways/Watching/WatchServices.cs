@@ -18,24 +18,11 @@ internal sealed record WatchServices(ClusterState Cluster, IWatchSources Sources
     public WatchAlarms Alarms { get; } = new();
 
     /// <summary>The shards that have no leader, or whose leader is not alive, in ascending order.</summary>
-    public IReadOnlyList<ShardId> LeaderlessShards()
-    {
-        // Every heartbeat of every watch asks this, so the usual answer allocates nothing.
-        List<ShardId>? leaderless = null;
-        var shards = Cluster.Table.Shards;
-        for (var i = 0; i < shards.Count; i++)
-        {
-            var route = shards[i];
-            var leader = route.Leader.Leader;
-            if (leader.IsNone || !Cluster.IsAlive(leader))
-            {
-                leaderless ??= [];
-                leaderless.Add(route.Shard);
-            }
-        }
+    public IReadOnlyList<ShardId> LeaderlessShards() =>
+        ShardsWhere(static (cluster, route) => route.Leader.Leader is var leader && (leader.IsNone || !cluster.IsAlive(leader)));
 
-        return leaderless is null ? [] : [.. leaderless.Order()];
-    }
+    /// <summary>The shards that can't write the expiry of their records, in ascending order.</summary>
+    public IReadOnlyList<ShardId> OverdueShards() => ShardsWhere(static (_, route) => route.IsOverdue);
 
     /// <summary>Whether a watch at a position can continue with a subscription.</summary>
     public bool CanJoin(WatchPosition position, FeedSubscription subscription)
@@ -44,5 +31,22 @@ internal sealed record WatchServices(ClusterState Cluster, IWatchSources Sources
         var awaitsRetiredShard = position.Shards.Any(
             shard => !shard.IsOver && !subscription.Start.Has(shard.Shard) && Cluster.Table.Of(shard.Shard) is null);
         return position.HasReached(subscription.Start) && !awaitsRetiredShard;
+    }
+
+    // Every heartbeat of every watch asks for these shards, so the usual answer allocates nothing.
+    private IReadOnlyList<ShardId> ShardsWhere(Func<ClusterState, ShardRoute, bool> isListed)
+    {
+        List<ShardId>? listed = null;
+        var shards = Cluster.Table.Shards;
+        for (var i = 0; i < shards.Count; i++)
+        {
+            if (isListed(Cluster, shards[i]))
+            {
+                listed ??= [];
+                listed.Add(shards[i].Shard);
+            }
+        }
+
+        return listed is null ? [] : [.. listed.Order()];
     }
 }

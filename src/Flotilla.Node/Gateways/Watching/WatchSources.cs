@@ -76,6 +76,7 @@ internal sealed class WatchSources(ClusterState cluster, PeerTransport transport
                 cancellation.ThrowIfCancellationRequested();
                 if (reply.Code is PullCode.Ok or PullCode.NotYet or PullCode.InRegisters)
                 {
+                    route.IsOverdue = reply.IsOverdue;
                     return reply;
                 }
 

@@ -110,6 +110,7 @@ internal sealed partial class HostedReplica : ILocalReplica
         }
 
         ShowEvents();
+        Feed.ShowDueTime(Replica.TimeEntryDueAt(clock));
         var mode = Replica.Ownership.Mode;
         AnswersIn = _modeAtLastFlush == ShardMode.Async ? ShardMode.Async : mode;
         _modeAtLastFlush = mode;

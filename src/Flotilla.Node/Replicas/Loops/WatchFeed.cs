@@ -5,15 +5,19 @@ namespace Flotilla.Node.Replicas.Loops;
 
 /// <summary>
 /// Publishes a replica's change events to the watches of clients, which run on other threads, and wakes them. Without a watch it costs the
-/// replica's loop one comparison for each flush, and one write and a memory fence if something was applied.
+/// replica's loop a few comparisons for each flush, and a memory fence if something was applied.
 /// </summary>
 internal sealed class WatchFeed
 {
+    /// <summary>An expiry that has waited this long for its log entry is overdue. Caches must be flushed within 3 s of it.</summary>
+    private const int OverdueAfterMs = 2000;
+
     private readonly Instant _startedAt = NodeClock.Now;
     private volatile Published _published;
     private TaskCompletionSource _nextEvents = NewSource();
     private int _waiterCount;
     private bool _inRegisters;
+    private double _dueMsAfterStart = double.PositiveInfinity;
 
     public WatchFeed(EventLog events, LogIndex applied) => _published = new Published(events, applied);
 
@@ -22,6 +26,11 @@ internal sealed class WatchFeed
     /// a reader who has read all events sees it.
     /// </summary>
     public bool IsInRegisters => Volatile.Read(ref _inRegisters);
+
+    /// <summary>
+    /// Whether records have expired without an event, because the shard can't write, for example with a full disk. Reads may still work.
+    /// </summary>
+    public bool IsOverdue => NodeClock.Now.MsSince(_startedAt) - Volatile.Read(ref _dueMsAfterStart) > OverdueAfterMs;
 
     /// <summary>
     /// The events, and the last index that may be read. They are returned as a pair, because the replica may replace its event log, and an
@@ -65,6 +74,10 @@ internal sealed class WatchFeed
             Interlocked.Exchange(ref _nextEvents, NewSource()).TrySetResult();
         }
     }
+
+    /// <summary>Publishes when the next expiry needs a log entry. Called by the loop after a flush.</summary>
+    public void ShowDueTime(Instant dueAt) =>
+        Volatile.Write(ref _dueMsAfterStart, dueAt == Instant.Never ? double.PositiveInfinity : dueAt.MsSince(_startedAt));
 
     /// <summary>Measures the replica's events. Restored events have no time, so they count from the start. Called by the loop.</summary>
     public WatchHistoryStatus Measure(EventLog events) =>

@@ -8,6 +8,7 @@ namespace Flotilla.Server.Redis.Tracking;
 /// Watches all keys for the <see cref="Tracker"/>, and opens a new watch whenever the last one has failed. Thread-safe.
 /// <para>A watch that delivers no events may be reading from a replica behind a network partition. So the feed keeps confirming the watch:
 /// it asks with linearizable reads where the events of all shards end, and checks that the watch reaches that point.</para>
+/// <para>Reads can also work in a shard that can't write. Its records then expire without events, so the watch counts as failed.</para>
 /// </summary>
 internal sealed partial class TrackingFeed : IAsyncDisposable
 {
@@ -64,15 +65,16 @@ internal sealed partial class TrackingFeed : IAsyncDisposable
             while (true)
             {
                 var opening = await _watches.OpenAsync(AllKeys, _stop.Token);
-                if (opening.Stream is { } stream)
+                if (opening.Stream is { Overdue: [] } stream)
                 {
                     await FollowAsync(stream);
                 }
                 else
                 {
+                    await (opening.Stream?.DisposeAsync() ?? default);
                     var failed = _opening;
                     _opening = new(TaskCreationOptions.RunContinuationsAsynchronously);
-                    failed.SetResult(opening.Outcome);
+                    failed.SetResult(opening.Stream is null ? opening.Outcome : WatchOutcome.NoQuorum);
                 }
 
                 await Machine.Current.Delay(ReopenPauseMs, _stop.Token);
@@ -131,7 +133,7 @@ internal sealed partial class TrackingFeed : IAsyncDisposable
         var confirmedAtMs = Machine.Current.NowMs; // All writes before this time have been delivered, or came before the watch.
         var requestedAtMs = confirmedAtMs;
         Task<WatchMark?>? request = null;
-        while (stream.End == WatchEnd.None && Machine.Current.NowMs - confirmedAtMs < MaxUnconfirmedMs)
+        while (stream is { End: WatchEnd.None, Overdue: [] } && Machine.Current.NowMs - confirmedAtMs < MaxUnconfirmedMs)
         {
             _stop.Token.ThrowIfCancellationRequested();
             if (request is null && Machine.Current.NowMs - requestedAtMs >= ConfirmIntervalMs)

@@ -2,6 +2,7 @@ using System.Buffers;
 using System.Text;
 using Flotilla.Server.Metrics;
 using Flotilla.Testing;
+using Flotilla.Testing.Machines;
 
 namespace Flotilla.Server.Tests.Redis;
 
@@ -52,6 +53,18 @@ public sealed class InfoTests : RedisTest
         Assert.Null(await extra.ReadAsync());
         HasAll((await clients[1].CallAsync("INFO"))!, "maxclients:2\r", "rejected_connections:1\r");
         Assert.Equal(0, Server.Connections.Replaced);
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task CLIENT_KILL_MAXAGE_closes_the_connections_of_at_least_that_age()
+    {
+        var old = await StartAsync();
+        await Claim.PassAsync(10.5);
+        var (young, client) = (await OpenAsync(), await OpenAsync());
+        string[] ages = ["0", "x", "11", "10"];
+        Assert.Equal("-ERR -ERR :0 :1", await CallAsync(client, [.. ages.Select(static age => $"CLIENT KILL MAXAGE {age}")]));
+        Assert.Null(await old.ReadAsync());
+        Assert.Equal("+PONG", await young.CallAsync("PING"));
     }
 
     [Fact]

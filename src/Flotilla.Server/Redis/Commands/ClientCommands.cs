@@ -254,6 +254,8 @@ internal static class ClientCommands
         error = name switch
         {
             "id" => "ERR client-id should be greater than 0",
+            "maxage" when RespInteger.TryParse(value.Span, out _) => "ERR maxage should be greater than 0",
+            "maxage" => "ERR maxage is not an integer or out of range",
             "type" => UnknownType(value),
             "user" => $"ERR No such user '{text}'",
             _ => DataErrors.Syntax,
@@ -261,6 +263,7 @@ internal static class ClientCommands
         return name switch
         {
             "id" when RespInteger.TryParse(value.Span, out var id) && id > 0 => other => other.Id == id,
+            "maxage" when RespInteger.TryParse(value.Span, out var seconds) && seconds > 0 => other => AgeOf(other) >= seconds,
             "addr" => other => $"{other.Ends.From}" == text,
             "laddr" => other => $"{other.Ends.To}" == text,
             "user" when text == "default" || client.Served.Authorizer is not null => other => other.State.User == text,
@@ -310,9 +313,10 @@ internal static class ClientCommands
         return selected.Length;
     }
 
+    private static long AgeOf(RedisClient client) => (long)(Machine.Current.GetUtcNow() - client.Since).TotalSeconds;
+
     private static string LineOf(RedisClient client)
     {
-        var age = (long)(Machine.Current.GetUtcNow() - client.Since).TotalSeconds;
         var idle = (long)Machine.Current.GetElapsedTime(client.Meter.Arrived).TotalSeconds;
         var (transaction, subscriptions) = (client.Transaction, client.Subscriptions);
         var flags = (subscriptions.Count > 0 ? "P" : "") + (transaction.IsOpen ? "x" : "") + (client.Blocking.IsBlocked ? "b" : "")
@@ -320,7 +324,7 @@ internal static class ClientCommands
             + (client.Redirects.ReadsHere ? "r" : "") + (client.Stream.IsSpared ? "e" : "") + (client.State.IsNoTouch ? "T" : "");
         return string.Create(
             CultureInfo.InvariantCulture,
-            $"id={client.Id} addr={client.Ends.From} laddr={client.Ends.To} name={client.Name} age={age} idle={idle} "
+            $"id={client.Id} addr={client.Ends.From} laddr={client.Ends.To} name={client.Name} age={AgeOf(client)} idle={idle} "
             + $"flags={(flags == "" ? "N" : flags)} db={client.State.DatabaseNumber} "
             + $"sub={subscriptions.Counts.Channels} psub={subscriptions.Counts.Patterns} ssub={subscriptions.Counts.Sharded} "
             + $"multi={(transaction.IsOpen ? transaction.Count : -1)} cmd={client.LastCommand} user={client.State.User} "

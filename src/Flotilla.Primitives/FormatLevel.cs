@@ -182,6 +182,9 @@ public static class FormatLevel
     /// <summary>From this level on, a pattern of SORT in the sharded Redis database can't name a key of another database.</summary>
     public const int SeparateDatabases = 11;
 
+    /// <summary>From this level on, OBJECT IDLETIME and a stream read without COUNT fail instead of giving a wrong reply.</summary>
+    public const int WholeReplies = 11;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
     public const int Newest = 11;
 

@@ -12,6 +12,9 @@ internal static class ObjectCommands
     private const string NoFrequency = "ERR An LFU maxmemory policy is not selected, access frequency not tracked. "
         + "Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.";
 
+    private const string NoIdleTime =
+        "ERR OBJECT IDLETIME is not supported, because access times are not stored. Renew a TTL with GETEX or EXPIRE instead";
+
     // The default thresholds up to which Redis uses its compact encodings, embstr and listpack.
     private const int LongestEmbedded = 44;
     private const int LongestPacked = 64;
@@ -43,8 +46,11 @@ internal static class ObjectCommands
             case "FREQ":
                 call.Reply.Error(NoFrequency);
                 break;
+            case "IDLETIME" when call.Records.Level >= FormatLevel.WholeReplies:
+                call.Reply.Error(NoIdleTime);
+                break;
             default:
-                call.Reply.Number(subcommand == "REFCOUNT" ? 1 : 0); // Values are never shared, and access times are not tracked.
+                call.Reply.Number(subcommand == "REFCOUNT" ? 1 : 0); // Values are never shared.
                 break;
         }
     }

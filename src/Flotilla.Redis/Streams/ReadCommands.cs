@@ -6,7 +6,8 @@ namespace Flotilla.Redis.Streams;
 /// <summary><c>XREAD</c> and <c>XREADGROUP</c>, without waiting.</summary>
 /// <remarks>
 /// A reply is limited in entries and bytes. A reader that is far behind therefore gets only its first entries, as if it had given
-/// <c>COUNT</c>. Failing with "reply too long" instead would keep that reader from ever catching up.
+/// <c>COUNT</c>. Failing with "reply too long" instead would keep that reader from ever catching up. But a read that asks for all stored
+/// entries, and does not wait for new ones, may be the only read of its client. It gets all entries or an error.
 /// </remarks>
 internal sealed class ReadCommands(DataRun call, ReadOptions options)
 {
@@ -23,8 +24,15 @@ internal sealed class ReadCommands(DataRun call, ReadOptions options)
 
     private const int BytesBesideField = 6;
 
+    private const string TooManyEntries = "ERR the entries do not fit into one reply. Give COUNT, and continue after the last ID";
+
+    private long _takenBytes; // What TakeAll has taken from all streams.
+
     /// <summary>Whether the client gave <c>COUNT</c>, and the cluster's format level lets that count raise the default limits.</summary>
     private bool HonorsCount => options.Count != long.MaxValue && call.Records.Level >= FormatLevel.RedisCounts;
+
+    /// <summary>Whether the client has given neither <c>COUNT</c> nor <c>BLOCK</c>, and so expects all entries after its IDs.</summary>
+    private bool WantsAll => options is { Count: long.MaxValue, BlockMs: null } && call.Records.Level >= FormatLevel.WholeReplies;
 
     // COUNT raises this limit only for XREAD. XREADGROUP needs several tree searches for each entry, and would exceed its work limit.
     private long MaxEntriesPerStream => HonorsCount && options.GroupAt == 0
@@ -104,8 +112,18 @@ internal sealed class ReadCommands(DataRun call, ReadOptions options)
         }
     }
 
-    private Entries EntriesAfter(StreamValue stream, StreamId after) =>
-        after >= stream.Head.LastId ? [] : TakeWhatFits(stream.Entries.Between(after.Next, StreamId.Max, MaxEntriesPerStream));
+    private Entries EntriesAfter(StreamValue stream, StreamId after)
+    {
+        if (after >= stream.Head.LastId)
+        {
+            return [];
+        }
+
+        // The new entries of a group stay new until a consumer gets them, so a part of them is a correct reply.
+        return WantsAll && options.GroupAt == 0
+            ? TakeAll(stream.Entries.Between(after.Next, StreamId.Max, MostCountedBytes / BytesBesideEntry))
+            : TakeWhatFits(stream.Entries.Between(after.Next, StreamId.Max, MaxEntriesPerStream));
+    }
 
     /// <summary>Takes the first entries that fit into one stream's portion of the reply, but always at least one.</summary>
     private Entries TakeWhatFits(IEnumerable<(StreamId Id, ReadOnlyMemory<byte> Fields)> entries)
@@ -126,13 +144,29 @@ internal sealed class ReadCommands(DataRun call, ReadOptions options)
         return taken;
     }
 
-    private int SizeOf(ReadOnlyMemory<byte> fields)
+    /// <summary>Takes all entries, or ends the command with an error if they do not fit into the reply.</summary>
+    private Entries TakeAll(IEnumerable<(StreamId Id, ReadOnlyMemory<byte> Fields)> entries)
     {
-        if (!HonorsCount)
+        Entries taken = [];
+        foreach (var entry in entries)
         {
-            return fields.Length; // The default limit is far below the longest reply, so the overhead does not matter.
+            _takenBytes += SizeInReply(entry.Fields);
+            if (_takenBytes > MostCountedBytes)
+            {
+                throw new CommandInterruptedException(TooManyEntries);
+            }
+
+            taken.Add(entry);
         }
 
+        return taken;
+    }
+
+    // The default limit is far below the longest reply, so the overhead does not matter there.
+    private int SizeOf(ReadOnlyMemory<byte> fields) => HonorsCount ? SizeInReply(fields) : fields.Length;
+
+    private static int SizeInReply(ReadOnlyMemory<byte> fields)
+    {
         var fieldCount = fields.IsEmpty ? 0 : StreamCalls.CountOf(fields);
         return fields.Length + BytesBesideEntry + (BytesBesideField * fieldCount);
     }
@@ -164,9 +198,15 @@ internal sealed class ReadCommands(DataRun call, ReadOptions options)
     {
         var consumer = group.ConsumerOf(call[options.GroupAt + 1]);
         var stored = group.Stream.Entries;
-        var pending = group.PendingBetween(after.Next, StreamId.Max, MaxEntriesPerStream, consumer).ToList();
+        var pending = group.PendingBetween(after.Next, StreamId.Max, WantsAll ? MostEntries + 1 : MaxEntriesPerStream, consumer).ToList();
+        if (pending.Count > MostEntries)
+        {
+            throw new CommandInterruptedException(TooManyEntries);
+        }
+
         stored.Expect(pending.ConvertAll(static entry => entry.Id));
-        var entries = TakeWhatFits(pending.Select(entry => (entry.Id, stored.TryGet(entry.Id, out var fields) ? fields : default)));
+        var withFields = pending.Select(entry => (entry.Id, stored.TryGet(entry.Id, out var fields) ? fields : default));
+        var entries = WantsAll ? TakeAll(withFields) : TakeWhatFits(withFields);
         for (var i = 0; i < entries.Count; i++)
         {
             var isDeleted = entries[i].Fields.IsEmpty;

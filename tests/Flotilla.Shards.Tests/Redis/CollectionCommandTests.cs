@@ -43,6 +43,9 @@ public sealed partial class CollectionCommandTests
     [InlineData("OBJECT ENCODING z", "$8 listpack")]
     [InlineData("OBJECT REFCOUNT h", ":1")]
     [InlineData("OBJECT IDLETIME none", "_")]
+    [InlineData(
+        "OBJECT IDLETIME h",
+        "-ERR OBJECT IDLETIME is not supported, because access times are not stored. Renew a TTL with GETEX or EXPIRE instead")]
     [InlineData("MEMORY USAGE h SAMPLES 0", ":36")]
     [InlineData("MEMORY USAGE h SAMPLES", "-ERR syntax error")]
     public void Replies_are_those_of_the_manual(string command, string reply)

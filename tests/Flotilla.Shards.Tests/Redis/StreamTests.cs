@@ -48,6 +48,18 @@ public sealed class StreamTests
         Assert.StartsWith("s 3-0 f v", Run("XREAD STREAMS s +"), StringComparison.Ordinal);
     }
 
+    [Theory, InlineData("XREAD STREAMS s 0"), InlineData("XREADGROUP GROUP g ann STREAMS s 0")]
+    public void A_read_without_COUNT_and_BLOCK_gets_all_entries_or_an_error(string read)
+    {
+        var value = new string('v', 900_000);
+        Fill(6, value);
+        _ = Run("XGROUP CREATE s g 0", "XREADGROUP GROUP g ann COUNT 9 STREAMS s >");
+        Assert.Equal(6, Run(read).AsSpan().Count(" f "));
+
+        _ = Run($"XADD s 7 f {value}", "XREADGROUP GROUP g ann STREAMS s >");
+        Assert.Equal("-ERR the entries do not fit into one reply. Give COUNT, and continue after the last ID", Run(read));
+    }
+
     private void Fill(int count, string value = "v") => Run([.. Enumerable.Range(1, count).Select(i => $"XADD s {i} f {value}")]);
 
     // The strings and numbers of the replies, without their structure.

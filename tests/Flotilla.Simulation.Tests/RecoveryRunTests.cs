@@ -16,4 +16,7 @@ public sealed class RecoveryRunTests
 
     [Fact, Slow]
     public void A_learner_that_was_added_just_before_the_loss_is_named_as_excluded() => Assert.Null(WholeRun.Run(19_000_088).Failure);
+
+    [Fact, Slow]
+    public void A_session_moves_only_once_although_its_copy_has_come_back() => Assert.Null(WholeRun.Run(19_000_126).Failure);
 }

@@ -21,7 +21,8 @@ namespace Flotilla.Shards.State;
 /// data nor the flags of the first start. The later of the log time and the leader's clock counts, so a slow clock alone does no harm. If
 /// an earlier renewal used a fast clock, a restore still gets above all versions in its backup. From
 /// <see cref="FormatLevel.RenewedSlots"/> on, the same holds for the <see cref="SlotEpoch"/>, which a move raises by one: it counts seconds
-/// too, and no slot moves once a second for long.</item>
+/// too, and no slot moves once a second for long. All this assumes that a lost cluster is not replaced within the second of its own
+/// last renewal.</item>
 /// <item><b>Versions differ, whatever the clocks say.</b> From then on, the last part of each version contains the renewal's
 /// <see cref="Mark"/>. Clusters that are restored within the same second have different marks, except one pair in 65,535.</item>
 /// <item><b>No write comes in between.</b> A recovery's renewal is the effect of the entry with which the recovery begins. So the

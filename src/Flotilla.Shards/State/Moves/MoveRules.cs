@@ -224,9 +224,14 @@ internal sealed class MoveRules(
         for (var i = 0; i < lineages.Count; i++)
         {
             var first = lineages[i].Lowest;
-            copies.AddRange(CopiedSession.Of(
+            var serving = CopiedSession.Of(
                 sessions, ownership.LineageOf(first), ownership.DepartureOf(first)?.FrozenAt ?? LogIndex.Zero,
-                ownership.Group, lineages[i], i, logTimeMs));
+                ownership.Group, lineages[i], i, logTimeMs);
+
+            // After a recovery, this shard may not know that the slots have been away. It then has both its own session and the copy
+            // that came back. Its own session serves the slots, and comes first.
+            var dropsTwins = lifetimes.Level >= FormatLevel.SlotRepair;
+            copies.AddRange(dropsTwins ? serving.DistinctBy(static copy => (copy.Origin, copy.Id)) : serving);
         }
 
         move.Sessions = copies;

@@ -46,10 +46,25 @@ internal sealed class MoveDisaster(WholeRun run)
 
         await run.PauseAsync(run.Pick([0, 0.05, 2]));
         await AwaitStepAsync();
+        SpareOneReplica();
         run.World.Say($"DISASTER: {string.Join(", ", Lost.Select(static node => node.Host))} are lost");
         await run.Supervisor.DestroyAsync(Lost);
         run.World.Network.HealAll();
         run.Supervisor.Held.Clear();
+    }
+
+    // The survivor's shard may have retired. If no other shard keeps a replica, only a restore helps, which is the other kind of disaster.
+    private void SpareOneReplica()
+    {
+        var voters = Nodes.Where(static node => node.Runs).SelectMany(static node => node.Replicas)
+            .Where(static replica => replica.Ownership.State != Topology.Descriptors.ShardState.Retired)
+            .SelectMany(static replica => replica.Raft.Configuration.Voters)
+            .ToHashSet();
+        var holders = Nodes.FindAll(node => voters.Contains(node.Options.NodeId));
+        if (holders.Count > 0 && holders.TrueForAll(Lost.Contains))
+        {
+            Lost.Remove(holders[0]);
+        }
     }
 
     // Waits until a replica is at a random step of a move, but not for long.

@@ -16,6 +16,8 @@ internal sealed class RecoveryRun(WholeRun run)
     private readonly CountedKey[] _resting = [.. Enumerable.Range(0, 48).Select(i => new CountedKey(run, $"resting{i}"))];
     private readonly CountedKey[] _busy = [.. Enumerable.Range(0, 8).Select(i => new CountedKey(run, $"busy{i}"))];
 
+    private TimeSpan? _renewedAt;
+
     private List<WholeNode> Nodes => run.Supervisor.Nodes;
 
     private IEnumerable<CountedKey> Keys => _resting.Concat(_busy);
@@ -50,6 +52,13 @@ internal sealed class RecoveryRun(WholeRun run)
         var backup = await BackUpAsync();
         await ChangeShardsUnderLoadAsync(run.PauseAsync(4));
         run.World.Say("DISASTER: all nodes are lost");
+
+        // Renewals count seconds, and no operator replaces a cluster in less than one.
+        if (run.World.Now - _renewedAt is { TotalSeconds: < 1 and var seconds })
+        {
+            await Claim.PassAsync(1 - seconds);
+        }
+
         await run.ReplaceClusterAsync(run.Settings with { Shards = 1 + run.Random.Next(3) });
         await new RestoreOperator(run).RestoreAsync(backup);
         foreach (var key in Keys)
@@ -118,6 +127,11 @@ internal sealed class RecoveryRun(WholeRun run)
         };
         var reply = await HttpCall.SendAsync(node.Http, HttpMethod.Post, path);
         run.World.Say($"OPERATOR asks {node.Host}: {path} and gets {reply}");
+        if (change == "renew versions")
+        {
+            _renewedAt = run.World.Now;
+        }
+
         if (reply.Status == 200)
         {
             run.Count(change);

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Installs outside tools: programs with apt-get or dnf, and Redis libraries into artifacts/tools. It never asks for a password and never
-# fails: it names what stays missing, and the tests that need it are skipped.
+# Installs outside tools: programs with apt-get or dnf, and Redis and its libraries into artifacts/tools. It never asks for a password and
+# never fails: it names what stays missing, and the tests that need it are skipped.
 #
-#   scripts/shared/install-tools.sh TOOL…        Debian's packages from the list below, promtool, node-libraries and python-libraries
+#   scripts/shared/install-tools.sh TOOL…    Debian's packages from the list below, promtool, new-redis, node-libraries, python-libraries
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit 1
 log=artifacts/install.log
@@ -92,6 +92,12 @@ install_python_libraries() {
         echo "could not install the Redis libraries for Python with micromamba ($log)"
 }
 
+# Debian's Redis is too old to have TTLs for the fields of a hash.
+install_new_redis() {
+    micromamba create -q -y -p "$PWD/$unpacked/redis" --override-channels -c conda-forge redis-server=8.8 < /dev/null >> "$log" 2>&1 ||
+        echo "could not install Redis 8.8 with micromamba ($log)"
+}
+
 ! wants node-libraries || wanted+="npm "
 manager=apt-get
 command -v apt-get > /dev/null || manager=dnf
@@ -107,5 +113,6 @@ done
 mkdir -p artifacts
 [ ${#missing[@]} -eq 0 ] || install_missing
 ! wants promtool || PATH=$PATH:$unpacked command -v promtool > /dev/null || unpack_promtool
+! wants new-redis || [ -x "$unpacked/redis/bin/redis-server" ] || install_new_redis
 ! wants node-libraries || [ -d "$unpacked/node_modules/bullmq" ] || install_node_libraries
 ! wants python-libraries || [ -x "$unpacked/python/bin/rq" ] || install_python_libraries

@@ -185,6 +185,12 @@ public static class FormatLevel
     /// <summary>From this level on, OBJECT IDLETIME and a stream read without COUNT fail instead of giving a wrong reply.</summary>
     public const int WholeReplies = 11;
 
+    /// <summary>From this level on, a log may hold the Redis commands that give the fields of a hash a TTL.</summary>
+    public const int FieldExpiry = 11;
+
+    /// <summary>From this level on, BITCOUNT and BITPOS reject an invalid range even if the key is missing.</summary>
+    public const int CheckedBitRanges = 11;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
     public const int Newest = 11;
 

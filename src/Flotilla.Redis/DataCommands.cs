@@ -30,6 +30,7 @@ internal static partial class DataCommands
         .. In("string", Strings),
         .. In("keyspace", Keys),
         .. In("hash", Hashes),
+        .. In("hash", FieldRows, FormatLevel.FieldExpiry),
         .. In("stream", Streams, FormatLevel.Collections),
         .. In("list", ListRows, FormatLevel.Collections),
         .. In("set", SetRows, FormatLevel.Collections),
@@ -38,6 +39,10 @@ internal static partial class DataCommands
         .. In("hyperloglog", HyperLogLogRows, FormatLevel.HyperLogLogs),
         .. In("keyspace", ToolRows, FormatLevel.Collections),
     ];
+
+    /// <summary>The command that a shard runs when the timer of a hash expires. It is in no table, so nobody can send it.</summary>
+    public static DataCommand RemoveExpiredFields { get; } =
+        new("fields.remove", 2, Write | Inspects, OneKey, FieldCommands.RemoveExpired) { Group = "hash" };
 
     private static DataCommand[] Strings =>
     [
@@ -107,6 +112,22 @@ internal static partial class DataCommands
         new("hincrbyfloat", 4, Write | Grows | Fast, OneKey, HashCommands.AddFraction),
         new("hscan", -3, Returns, OneKey, HashCommands.Scan) { MatchFrom = 3 },
         new("hrandfield", -2, Returns, OneKey, HashCommands.Pick) { Level = FormatLevel.Collections },
+    ];
+
+    private static DataCommand[] FieldRows =>
+    [
+        new("hexpire", -6, Write | Fast, OneKey, static call => FieldCommands.Expire(call, isAbsolute: false, unitMs: 1000)),
+        new("hpexpire", -6, Write | Fast, OneKey, static call => FieldCommands.Expire(call, isAbsolute: false, unitMs: 1)),
+        new("hexpireat", -6, Write | Fast, OneKey, static call => FieldCommands.Expire(call, isAbsolute: true, unitMs: 1000)),
+        new("hpexpireat", -6, Write | Fast, OneKey, static call => FieldCommands.Expire(call, isAbsolute: true, unitMs: 1)),
+        new("httl", -5, Fast, OneKey, static call => FieldCommands.Tell(call, isAbsolute: false, unitMs: 1000)),
+        new("hpttl", -5, Fast, OneKey, static call => FieldCommands.Tell(call, isAbsolute: false, unitMs: 1)),
+        new("hexpiretime", -5, Fast, OneKey, static call => FieldCommands.Tell(call, isAbsolute: true, unitMs: 1000)),
+        new("hpexpiretime", -5, Fast, OneKey, static call => FieldCommands.Tell(call, isAbsolute: true, unitMs: 1)),
+        new("hpersist", -5, Write | Fast, OneKey, FieldCommands.Persist),
+        new("hgetex", -5, Write | Fast | Returns, OneKey, FieldCommands.GetWithExpiry),
+        new("hsetex", -6, Write | Grows | Fast, OneKey, FieldCommands.SetWithExpiry),
+        new("hgetdel", -5, Write | Fast | Returns, OneKey, FieldCommands.GetDelete),
     ];
 
     /// <summary>Marks a command that writes only the key at this argument index, and reads its other keys.</summary>

@@ -91,6 +91,9 @@ internal sealed class DataRun
     /// <summary>Whether the last command has written a value whose expiry time had passed, which removes the key instead.</summary>
     public bool HasPutExpired { get; private set; }
 
+    /// <summary>The notification for what the last of the <see cref="Hashes.FieldCommands"/> has done to fields; null for none.</summary>
+    public string? FieldEvent { get; set; }
+
     /// <summary>The keys of the streams in which the last command has created a consumer; null for none.</summary>
     public List<ReadOnlyMemory<byte>>? NewConsumersIn { get; set; }
 
@@ -144,6 +147,7 @@ internal sealed class DataRun
         HasTrimmed = false;
         HasOnlyPadded = false;
         HasPutExpired = false;
+        FieldEvent = null;
         NewConsumersIn = null;
         Reply.Begin(maxReplyBytes);
         try

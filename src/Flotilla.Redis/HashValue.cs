@@ -79,9 +79,8 @@ public sealed class HashValue
     internal static HashValue? ReadHead(ReadOnlyMemory<byte> value)
     {
         var at = RecordTypes.Mark.Length + 1;
-        return RecordTypes.Of(value.Span) == RecordType.Hash && TryLength(value.Span, ref at, out var count) && count > 0
-            ? new HashValue(value[at..], count)
-            : null;
+        var mayBeOneValue = RecordTypes.Of(value.Span) == RecordType.Hash && !RecordTypes.HasExpiringFields(value.Span);
+        return mayBeOneValue && TryLength(value.Span, ref at, out var count) && count > 0 ? new HashValue(value[at..], count) : null;
     }
 
     /// <summary>A hash without fields, which no record may have.</summary>

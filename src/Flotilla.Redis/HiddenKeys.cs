@@ -14,6 +14,9 @@ public enum HiddenKind : byte
 
     /// <summary>The scripts that clients have loaded.</summary>
     Scripts = 2,
+
+    /// <summary>The next expiry among the fields of a hash: <see cref="Hashes.FieldTimer"/>.</summary>
+    Timer = 3,
 }
 
 /// <summary>

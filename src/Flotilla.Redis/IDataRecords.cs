@@ -12,6 +12,9 @@ internal interface IDataRecords
     /// <summary>The time that the expiry times of the records are compared with, in milliseconds. In a log it is the log time.</summary>
     long NowMs { get; }
 
+    /// <summary>The hash fields that have expired by this time count as missing.</summary>
+    long LogTimeMs => NowMs;
+
     /// <summary>Converts between <see cref="NowMs"/> and the times that clients give and see.</summary>
     ShardTime Time => default;
 
@@ -50,6 +53,18 @@ internal interface IDataRecords
     /// <summary>Reads a page by its whole key. False if it must come from the disk.</summary>
     bool TryFetchPage(ReadOnlyMemory<byte> key, out ReadOnlyMemory<byte> page) => throw new CommandInterruptedException(
         "ERR this hash is too large for one reply, and in mode quorum or async for any: use HSCAN in another mode");
+
+    /// <summary>Finds a <see cref="Hashes.FieldTimer"/> by its whole key, even if it is due. Interrupts the command for the disk.</summary>
+    bool TryFindTimer(byte[] key, out Record timer) => throw new CommandInterruptedException(
+        "ERR this hash has fields with a TTL, so it can't be read in mode quorum or async: run flotilla mode raft");
+
+    /// <summary>
+    /// Notes that the command's result depends on whether a field with this expiry time has expired. A read may then have to wait for the
+    /// log time, and a script's writes are valid only until that time.
+    /// </summary>
+    void DependOn(long expiresAtMs)
+    {
+    }
 
     /// <summary>Finds a record that has not expired. Its memory is valid until the command ends.</summary>
     bool TryFind(ReadOnlyMemory<byte> key, out Record record);

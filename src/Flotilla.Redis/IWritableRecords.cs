@@ -11,6 +11,9 @@ internal interface IWritableRecords : IDataRecords
     /// <summary>The longest value that a command may write.</summary>
     int MaxValueBytes { get; }
 
+    /// <summary>A key with the prefix of the database.</summary>
+    ReadOnlyMemory<byte> FullKeyOf(ReadOnlyMemory<byte> key) => key;
+
     /// <summary>The keys of all records of the database, in order.</summary>
     List<ReadOnlyMemory<byte>> AllKeys();
 

@@ -31,6 +31,18 @@ public enum RecordType : byte
 /// </remarks>
 public static class RecordTypes
 {
+    /// <summary>
+    /// The number that is stored for a hash while some of its fields have a TTL. Releases that do not know such hashes then refuse them,
+    /// and do not mistake the expiry times for fields.
+    /// </summary>
+    internal const byte ExpiringHash = 6;
+
+    /// <summary>
+    /// The name of a field that a hash has while several transactions build it. The shard removes no expired fields from such a hash,
+    /// because that would change the version which the next transaction expects.
+    /// </summary>
+    public static ReadOnlyMemory<byte> UnfinishedHashField { get; } = (byte[])[.. Mark, .. "unfinished"u8];
+
     /// <summary>16 random bytes, with which no string begins.</summary>
     internal static ReadOnlySpan<byte> Mark =>
         [0xFD, 0x5D, 0xF8, 0x0C, 0xB4, 0x73, 0x35, 0x92, 0xA7, 0x1E, 0x0B, 0xB9, 0x17, 0x51, 0x67, 0x57];
@@ -63,7 +75,15 @@ public static class RecordTypes
         }
 
         // A marked value without a valid type must not pass for a string.
-        var hasType = value.Length > Mark.Length && value[Mark.Length] != 0;
-        return hasType ? (RecordType)value[Mark.Length] : (RecordType)byte.MaxValue;
+        return value[Mark.Length..] switch
+        {
+            [] or [0, ..] => (RecordType)byte.MaxValue,
+            [ExpiringHash, ..] => RecordType.Hash,
+            [var type, ..] => (RecordType)type,
+        };
     }
+
+    /// <summary>Whether a value is a hash in which some fields have a TTL. The first 17 bytes of the value suffice.</summary>
+    public static bool HasExpiringFields(ReadOnlySpan<byte> value) =>
+        value.Length > Mark.Length && value[Mark.Length] == ExpiringHash && value.StartsWith(Mark);
 }

@@ -136,6 +136,29 @@ public sealed class ShardTimeTests
         Assert.InRange(await NumberAsync(cluster[0], "TTL q"), 3599, 3600);
     }
 
+    [SimulatedFact(Seeds = "1")]
+    public async Task Hash_fields_keep_their_expiry_times_in_a_move_although_the_offsets_of_shards_differ()
+    {
+        var cluster = await StartSkewedAsync();
+        await cluster[0].Changes.FinishUpgradeAsync(MembershipSteps.ChangeTimeout).IsDoneAsync();
+        await Claim.PassAsync(0.1);
+        var endMs = NowMs + HourMs;
+        await ForAllKeysAsync(key => RequestAsync(cluster[0], $"HSETEX k{key} PXAT {endMs} FIELDS 1 long v"));
+        await ForAllKeysAsync(key => RequestAsync(cluster[0], $"HSETEX k{key} EX 6 FIELDS 1 short v"));
+
+        await cluster[0].AddShardAsync(2);
+        await cluster.HaveSharesAsync(SlotShares.Growing, 1, 2);
+        Assert.Equal(2, cluster[0].Replicas.Select(static replica => replica.Ownership.Time.OffsetMs).Distinct().Count());
+        await ForAllKeysAsync(async key => Assert.Equal(2, await NumberAsync(cluster[0], $"HLEN k{key}")));
+        await Claim.PassAsync(6);
+        await ForAllKeysAsync(async key =>
+        {
+            Assert.Equal($"*[:{endMs} :-2]", await RequestAsync(cluster[0], $"HPEXPIRETIME k{key} FIELDS 2 long short"));
+            var stored = await cluster[0].Gateway.GetAsync(Bytes($"k{key}"), CallOptions.Default);
+            Assert.Equal(1, Flotilla.Redis.Collections.Root.Read(stored.Result.Value)!.Value.Length);
+        });
+    }
+
     [SimulatedFact, Slow]
     public async Task A_new_shard_whose_first_voter_has_a_wrong_clock_ends_no_record_that_moves_there()
     {

@@ -13,6 +13,9 @@ public static class Needs
     /// <summary>The Python that has the system's packages.</summary>
     public const string SystemPython = "/usr/bin/python3";
 
+    /// <summary>The program of <see cref="NewRedis"/>, relative to the work tree.</summary>
+    public const string NewRedisServer = "artifacts/tools/redis/bin/redis-server";
+
     // xunit skips a test that throws any exception whose message begins so.
     private const string SkipToken = "$XunitDynamicSkip$";
 
@@ -29,6 +32,10 @@ public static class Needs
 
     /// <summary>A real Redis to compare with.</summary>
     public static void Redis() => SkipUnless(HasRedis, "Redis 7 or later", "install redis-server");
+
+    /// <summary>The release of Redis whose replies Flotilla must match.</summary>
+    public static void NewRedis() =>
+        Probe($"{NewRedisServer} --version | grep -qF v=8.8.", "Redis 8.8", "scripts/shared/install-tools.sh new-redis");
 
     /// <summary>The gRPC library for <see cref="SystemPython"/>.</summary>
     public static void PythonWithGrpc() => Probe($"{SystemPython} -c 'import grpc'", "gRPC for Python", "install python3-grpcio");

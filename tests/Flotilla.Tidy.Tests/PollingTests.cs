@@ -14,6 +14,7 @@ public sealed partial class PollingTests
         "Cluster.Tests/",
         "Extensions.Tests/ProcessTests.cs",
         "Extensions.Tests/Queues/QueueQuotaTests.cs",
+        "Shards.Tests/Redis/Comparison/SideBySide.cs",
 
         // Libraries with their own threads and clocks: the caches, RocksDB and the garbage collector.
         "Extensions.Tests/CacheInvalidationTests.cs",

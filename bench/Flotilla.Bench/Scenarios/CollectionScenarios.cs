@@ -26,6 +26,13 @@ internal static class CollectionScenarios
             Options = "--nodes 1 --clients 50 --records 1000000 --value-bytes 100 --warm-up 1 --seconds 1",
             Prepare = static trial => Task.WhenAll(SizesOf(trial).Select(size => FillAsync(trial, size))),
         },
+        new("field-expiry", "fields that are set and expire, in a hash with 1,000 other TTLs, and in a large one", FieldExpiryAsync)
+        {
+            Setup = new Setup(Database),
+            Options = "--nodes 1 --clients 50 --records 1000000 --value-bytes 100 --warm-up 1 --seconds 3",
+            Prepare = static trial => Task.WhenAll(SizesOf(trial).Select(size =>
+                trial.SendAllAsync(Commands.ForEach($"HSETEX hash{size} EX 86400 FIELDS 1 <i> {trial.Value}", size)))),
+        },
         new("queue", "fills a list that is larger than memory and drains it; the spread is that of its tenths", QueueAsync)
         {
             Setup = Setup.Fresh($"{Database} --memory 128MiB"),
@@ -78,6 +85,10 @@ internal static class CollectionScenarios
                 $"XADD stream{size} MAXLEN {size} * job {trial.Value}");
         }
     }
+
+    // Each command adds a field that the shard removes a millisecond later, so the CPU time of a command includes one expiry.
+    private static Task FieldExpiryAsync(Trial trial) => MeasureEachAsync(
+        trial, [.. SizesOf(trial).Select(size => $"HSETEX hash{size} PX 1 FIELDS 1 brief<2000000000> {trial.Value}")]);
 
     private static async Task MeasureEachAsync(Trial trial, params string[] commands)
     {

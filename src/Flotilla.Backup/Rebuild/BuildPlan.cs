@@ -71,6 +71,7 @@ internal sealed class BuildPlan(ICollectionSource source, byte[] key, long expir
 
         // The key under which the collection is built. It is chosen with the first batch, which shows whether more will follow.
         byte[]? target = null;
+        var isMarkedUnfinished = false;
         await foreach (var (steps, isLast) in BatchesAsync(maxSteps))
         {
             var commands = new List<ReadOnlyMemory<byte>[]>();
@@ -78,6 +79,13 @@ internal sealed class BuildPlan(ICollectionSource source, byte[] key, long expir
             {
                 target = isLast ? key : PartialKeyOf(key, maxKeyBytes);
                 commands.Add(Command("DEL", target));
+            }
+
+            // The mark keeps the version of the partial key unchanged while its fields expire, and keeps the key from becoming empty.
+            if (target != key && !isMarkedUnfinished && steps.Exists(static step => !step.ExpiresAtMs.IsEmpty))
+            {
+                commands.Add([.. Command("HSET", target), RecordTypes.UnfinishedHashField, default]);
+                isMarkedUnfinished = true;
             }
 
             commands.AddRange(CommandsOf(target, steps));
@@ -96,11 +104,15 @@ internal sealed class BuildPlan(ICollectionSource source, byte[] key, long expir
         if (target != key)
         {
             ReadOnlyMemory<byte>[] rename = [.. Command("RENAME", target), key];
-            yield return new(target!, [rename, finalExpiry]);
+            ReadOnlyMemory<byte>[] removeMark = [.. Command("HDEL", key), RecordTypes.UnfinishedHashField];
+            yield return new(target!, isMarkedUnfinished ? [rename, removeMark, finalExpiry] : [rename, finalExpiry]);
         }
     }
 
-    /// <summary>The commands for a batch. Except in a stream, all steps have the same command, so they are merged into one.</summary>
+    /// <summary>
+    /// The commands for a batch. Except in a stream, all steps have the same command, so they are merged into one. The expiry times of a
+    /// hash's fields follow, and delete the fields whose time is over.
+    /// </summary>
     private IEnumerable<ReadOnlyMemory<byte>[]> CommandsOf(byte[] target, List<BuildStep> steps)
     {
         if (source.Type == RecordType.Stream || steps.Count == 0)
@@ -109,7 +121,9 @@ internal sealed class BuildPlan(ICollectionSource source, byte[] key, long expir
         }
 
         ReadOnlyMemory<byte>[] merged = [.. Command(steps[0].Name, target), .. steps.SelectMany(static step => step.Arguments)];
-        return [merged];
+        var expiries = steps.Where(static step => !step.ExpiresAtMs.IsEmpty).Select(ReadOnlyMemory<byte>[] (step) =>
+            [.. Command("HPEXPIREAT", target), step.ExpiresAtMs, .. Words("FIELDS 1"), step.Arguments[0]]);
+        return [merged, .. expiries];
     }
 
     private async IAsyncEnumerable<(List<BuildStep> Steps, bool IsLast)> BatchesAsync(int maxSteps)

@@ -14,6 +14,9 @@ internal readonly record struct BuildStep(string Name, ReadOnlyMemory<byte>[] Ar
     /// <summary>Arguments between the name and the key; null for none.</summary>
     public ReadOnlyMemory<byte>[]? BeforeKey { get; init; }
 
+    /// <summary>The expiry time of a hash's field, as the argument of <c>HPEXPIREAT</c>; empty for none.</summary>
+    public ReadOnlyMemory<byte> ExpiresAtMs { get; init; }
+
     /// <summary>The whole command for a key.</summary>
     public ReadOnlyMemory<byte>[] CommandFor(byte[] key) => [.. Words(Name), .. BeforeKey ?? [], key, .. Arguments, .. Words(Options)];
 
@@ -28,7 +31,8 @@ internal readonly record struct BuildStep(string Name, ReadOnlyMemory<byte>[] Ar
             RecordType.List => AddEach("RPUSH"),
             RecordType.Set => AddEach("SADD"),
             RecordType.SortedSet => AddEach("ZADD"),
-            _ => AddEach("HSET"),
+            _ => source.ElementsAsync().Select(static field =>
+                new BuildStep("HSET", field[..2]) { ExpiresAtMs = field.ElementAtOrDefault(2) }),
         };
 
         IAsyncEnumerable<BuildStep> AddEach(string name) => source.ElementsAsync().Select(element => new BuildStep(name, element));

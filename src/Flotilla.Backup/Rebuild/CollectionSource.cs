@@ -1,6 +1,7 @@
 using System.Buffers.Binary;
 using System.Security.Cryptography;
 using System.Text;
+using Flotilla.Contracts;
 using Flotilla.Redis;
 using Flotilla.Redis.Streams;
 using Flotilla.Server;
@@ -27,6 +28,12 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, RedisCall C
     /// <summary>Whether to leave out the elements. The digest of a stream then covers only its counters and consumer groups.</summary>
     public bool SkipsElements { get; init; }
 
+    /// <summary>The clock with which the TTLs of a hash's fields become expiry times; null if the fields can't have TTLs.</summary>
+    public TimeProvider? FieldClock { get; init; }
+
+    /// <summary>Whether the fields of a hash are read with their expiry times.</summary>
+    public bool ReadsTtls => FieldClock is not null;
+
     /// <summary>Whether a reply is an error because another client has removed or replaced what was to be read.</summary>
     public static bool IsGone(RespReply reply) =>
         reply.Bytes.Span.StartsWith("WRONGTYPE"u8) || reply.Bytes.Span.StartsWith("NOGROUP"u8) || reply.Text is "ERR no such key";
@@ -42,7 +49,7 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, RedisCall C
             ThrowIfFailed(error);
             cursor = nextCursor;
             var bytes = 1L; // Starts at 1, so that an empty page causes no division by zero.
-            foreach (var element in elements)
+            foreach (var element in ReadsTtls ? await WithExpiriesAsync(elements) : elements)
             {
                 bytes += element.Sum(static part => (long)part.Length);
                 yield return element;
@@ -52,6 +59,20 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, RedisCall C
             var fittingCount = (long)PageBytes * elements.Count / bytes;
             count = (int)Math.Clamp(fittingCount, 1, Math.Min(8 * count, ElementPage.MaxCount));
         }
+    }
+
+    /// <summary>The expiry time of each field of a hash: 0 for never, and null for a missing field.</summary>
+    public async Task<long?[]> ExpiriesAsync(List<ReadOnlyMemory<byte>> names)
+    {
+        // A time to live does not depend on the clock of Redis, which may differ from Flotilla's.
+        var timesToLive = await RequestAsync("HPTTL", [.. ElementPage.Words($"FIELDS {names.Count}"), .. names]);
+        var nowMs = FieldClock!.UtcMs();
+        return [.. names.Select((_, index) => timesToLive.ElementAtOrDefault(index)?.Integer switch
+        {
+            -1 => 0,
+            >= 0 and var ms => nowMs + ms,
+            _ => (long?)null,
+        })];
     }
 
     /// <inheritdoc/>
@@ -120,7 +141,7 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, RedisCall C
 
     /// <summary>
     /// Returns a digest, which is equal for equal collections and 0 for one that no longer exists, and the length of the collection's
-    /// longest string.
+    /// longest string. The digest leaves out the hash fields that have a TTL.
     /// </summary>
     public async Task<(UInt128 Digest, int LongestBytes)> DigestAsync()
     {
@@ -131,6 +152,12 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, RedisCall C
         var isUnordered = Type is RecordType.Set or RecordType.Hash;
         await foreach (var step in BuildStep.AllOf(this))
         {
+            longest = step.Arguments.Select(static argument => argument.Length).Append(longest).Max();
+            if (!step.ExpiresAtMs.IsEmpty)
+            {
+                continue;
+            }
+
             // The digest is the sum of a hash for each step. That hash includes the step's position, except in sets and hashes, which each
             // server scans in an order of its own.
             hash.AppendData(BitConverter.GetBytes(isUnordered ? 0 : position));
@@ -139,7 +166,6 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, RedisCall C
             {
                 hash.AppendData(BitConverter.GetBytes(argument.Length));
                 hash.AppendData(argument.Span);
-                longest = Math.Max(longest, argument.Length);
             }
 
             sum += BinaryPrimitives.ReadUInt128LittleEndian(hash.GetHashAndReset());
@@ -156,6 +182,15 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, RedisCall C
 
     private static IEnumerable<RespReply> ByName(IReadOnlyList<RespReply> maps) =>
         maps.OrderBy(static map => Encoding.Latin1.GetString(NameOf(map).Span), StringComparer.Ordinal);
+
+    // Adds the expiry time to each field that has one, and leaves out the fields that have gone since the page was read.
+    private async Task<List<ReadOnlyMemory<byte>[]>> WithExpiriesAsync(List<ReadOnlyMemory<byte>[]> fields)
+    {
+        var expiries = fields.Count == 0 ? [] : await ExpiriesAsync(fields.ConvertAll(static field => field[0]));
+        return [.. fields.Zip(expiries)
+            .Where(static pair => pair.Second is not null)
+            .Select(static pair => pair.Second == 0 ? pair.First : [.. pair.First, .. ElementPage.Words($"{pair.Second}")])];
+    }
 
     // The reply is [count, lowest ID, highest ID, consumers]. Returns the highest ID, or null if nothing is pending.
     private async Task<string?> LastPendingAsync(GroupState group) =>

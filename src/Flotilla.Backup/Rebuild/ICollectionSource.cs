@@ -10,7 +10,8 @@ internal interface ICollectionSource
     RecordType Type { get; }
 
     /// <summary>
-    /// Reads each element as the arguments of the command that adds it. There are none if the collection no longer exists.
+    /// Reads each element as the arguments of the command that adds it. There are none if the collection no longer exists. A hash's
+    /// field with a TTL has a third part: its expiry time, in milliseconds since the Unix epoch.
     /// </summary>
     IAsyncEnumerable<ReadOnlyMemory<byte>[]> ElementsAsync();
 

@@ -18,6 +18,9 @@ internal sealed class BackedUpCollection(byte[] key, long expiresAtMs, StoredCol
     /// <summary>The total size of the collection's elements.</summary>
     public long Bytes => stored.Root.Bytes;
 
+    /// <summary>Whether the collection is a hash in which some fields have a TTL.</summary>
+    public bool HasExpiringFields => stored.Root.ExpiringFields > 0;
+
     /// <inheritdoc/>
     public RecordType Type => stored.Root.Type;
 

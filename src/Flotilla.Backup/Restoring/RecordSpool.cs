@@ -57,8 +57,8 @@ internal sealed class RecordSpool : IDisposable
         }
     }
 
-    /// <summary>Finds the value of a key by binary search. Returns an empty value if the key was not added.</summary>
-    public ReadOnlyMemory<byte> Find(byte[] key)
+    /// <summary>Finds the record of a key by binary search. Its value is empty if the key was not added.</summary>
+    public Record Find(byte[] key)
     {
         var low = 0L;
         var high = _count;
@@ -69,7 +69,7 @@ internal sealed class RecordSpool : IDisposable
             var order = middleKey.AsSpan().SequenceCompareTo(key);
             if (order == 0)
             {
-                return ValueAt(entry);
+                return new Record(key, ValueAt(entry), default, entry.ExpiresAtMs);
             }
 
             if (order < 0)

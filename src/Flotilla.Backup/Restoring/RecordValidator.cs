@@ -119,6 +119,7 @@ internal sealed class RecordValidator(RestoreTarget target, Selection selection,
         {
             var refusal = target.KeyRefusal(collection.Key)
                 ?? target.CommandRefusal("a collection", collection.Key)
+                ?? (collection.HasExpiringFields ? target.LevelRefusal("a field with a TTL", FormatLevel.FieldExpiry) : null)
                 ?? await BuildRefusalAsync(collection, stop);
             if (refusal is not null)
             {

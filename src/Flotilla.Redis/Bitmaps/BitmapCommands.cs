@@ -38,24 +38,18 @@ internal static class BitmapCommands
         }
     }
 
-    /// <summary><c>BITCOUNT key [start end [BYTE|BIT]]</c>. As in Redis, the range is not parsed if the key is missing.</summary>
+    /// <summary><c>BITCOUNT key [start end [BYTE|BIT]]</c>.</summary>
     public static void Count(DataRun call)
     {
         var (first, last, inBits) = (0L, -1L, false);
-        if (!call.TryFindText(1, out var text))
+        if (ChecksRangeFirst(call) && !(TryIndexes() && TryUnit()))
         {
             return;
         }
 
-        if (text is not null && call.Count != 2)
+        if (!call.TryFindText(1, out var text) || (text is not null && !TryIndexes()))
         {
-            var isRangeValid = (call.Count is 4 or 5 || call.Fail(DataErrors.Syntax))
-                && call.TryInteger(call[2], out first)
-                && call.TryInteger(call[3], out last);
-            if (!isRangeValid)
-            {
-                return;
-            }
+            return;
         }
 
         var endsBeforeStart = first < 0 && last < first; // Checked here, because clipping could move both indexes to the first byte.
@@ -63,38 +57,42 @@ internal static class BitmapCommands
         {
             call.Reply.Number(0);
         }
-        else if (call.Count < 5 || call.TryEither(4, ("BYTE", "BIT"), out inBits))
+        else if (TryUnit())
         {
             var (from, to) = RangeOf(first, last, BytesOf(text).Length, inBits);
             call.Reply.Number(Bits.Count(BytesOf(text), from, to));
         }
+
+        bool TryIndexes() => call.Count == 2
+            || ((call.Count is 4 or 5 || call.Fail(DataErrors.Syntax))
+                && call.TryInteger(call[2], out first)
+                && call.TryInteger(call[3], out last));
+
+        bool TryUnit() => call.Count < 5 || call.TryEither(4, ("BYTE", "BIT"), out inBits);
     }
 
     /// <summary><c>BITPOS key bit [start [end [BYTE|BIT]]]</c>.</summary>
     public static void Position(DataRun call)
     {
+        var (first, last, inBits) = (0L, -1L, false);
+        var hasStart = call.Count >= 4;
+        var hasEnd = call.Count >= 5;
+        var hasUnit = call.Count >= 6;
         if (!call.TryInteger(call[2], out var bit)
             || !(bit is 0 or 1 || call.Fail("ERR The bit argument must be 1 or 0."))
+            || (ChecksRangeFirst(call) && !TryRange())
             || !call.TryFindText(1, out var text))
         {
             return;
         }
 
-        var (first, last, inBits) = (0L, -1L, false);
         if (text is null)
         {
             call.Reply.Number(bit == 1 ? -1 : 0); // A missing key counts as endless zeros.
             return;
         }
 
-        var hasStart = call.Count >= 4;
-        var hasEnd = call.Count >= 5;
-        var hasUnit = call.Count >= 6;
-        var isRangeValid = (call.Count <= 6 || call.Fail(DataErrors.Syntax))
-            && (!hasStart || call.TryInteger(call[3], out first))
-            && (!hasUnit || call.TryEither(5, ("BYTE", "BIT"), out inBits))
-            && (!hasEnd || call.TryInteger(call[4], out last));
-        if (isRangeValid)
+        if (TryRange())
         {
             // A range without an end includes the zeros behind the string.
             var (from, to) = RangeOf(first, last, BytesOf(text).Length, inBits);
@@ -102,6 +100,11 @@ internal static class BitmapCommands
             var replyIfNotFound = findsZeroAfterString ? to : -1;
             call.Reply.Number(Bits.Find(BytesOf(text), from, to, isOne: bit == 1) ?? replyIfNotFound);
         }
+
+        bool TryRange() => (call.Count <= 6 || call.Fail(DataErrors.Syntax))
+            && (!hasStart || call.TryInteger(call[3], out first))
+            && (!hasUnit || call.TryEither(5, ("BYTE", "BIT"), out inBits))
+            && (!hasEnd || call.TryInteger(call[4], out last));
     }
 
     /// <summary><c>BITOP operation destination key …</c>.</summary>
@@ -164,6 +167,9 @@ internal static class BitmapCommands
     /// <summary>Writes the copy if it has changed.</summary>
     public static bool TrySave(DataRun call, Record? text, byte[] copy) =>
         BytesOf(text).SequenceEqual(copy) || call.TryPut(call[1], copy, text?.ExpiresAtMs ?? 0, BytesOf(text).Length);
+
+    // Redis 7.4 checks a range before it looks up the key. Earlier logs check it only for a string that exists.
+    private static bool ChecksRangeFirst(DataRun call) => call.Records.Level >= Primitives.FormatLevel.CheckedBitRanges;
 
     /// <summary>
     /// Converts a client's range of bytes or bits to a range of bits. Unlike in a list, an end that lies before the start of the string

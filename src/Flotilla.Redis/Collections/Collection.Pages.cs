@@ -30,6 +30,17 @@ internal sealed partial class Collection
         }
     }
 
+    /// <summary>The collection's <see cref="Root.Id"/>, which is created if the collection has none yet.</summary>
+    public ReadOnlyMemory<byte> RequireId()
+    {
+        if (_id.IsEmpty)
+        {
+            _id = call.Writable.NewId(Name);
+        }
+
+        return _id;
+    }
+
     /// <summary>Writes the changed pages, the list of removed subtrees, and the collection's own record.</summary>
     public void Save()
     {
@@ -39,8 +50,7 @@ internal sealed partial class Collection
         }
 
         var records = call.Writable;
-        var needsId = _id.IsEmpty && _nextPage > 0; // The ID is part of the keys of pages, so the first page creates it.
-        var id = needsId ? records.NewId(Name) : _id;
+        var id = _nextPage > 0 ? RequireId() : _id; // The ID is part of the keys of pages, so the first page creates it.
         _pagePool.SaveChanged(id.Span);
         if (_garbage is not null)
         {

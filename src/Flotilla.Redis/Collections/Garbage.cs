@@ -9,20 +9,32 @@ namespace Flotilla.Redis.Collections;
 /// <remarks><code>garbage = (height:u8  link) …</code></remarks>
 internal sealed class Garbage
 {
+    /// <summary>An item with this height stands for the collection's <see cref="Hashes.FieldTimer"/>, and not for a page.</summary>
+    public const int TimerHeight = byte.MaxValue;
+
     private const int ItemBytes = 1 + Link.Size;
 
     public List<(int Height, Link Link)> Pages { get; } = [];
 
-    /// <summary>The record for the pages of a value that is deleted or overwritten; null if it has none.</summary>
+    /// <summary>The record for the pages and the timer of a value that is deleted or overwritten; null if it has neither.</summary>
     public static (byte[] Key, byte[] Value)? Of(ReadOnlyMemory<byte> value)
     {
-        if (Root.Read(value) is not { Height: > 0 } root)
+        if (Root.Read(value) is not { } root || root is { Height: 0, ExpiringFields: 0 })
         {
             return null;
         }
 
         var garbage = new Garbage();
-        garbage.AddChildren(new Page(0, root.Height, root.Top));
+        if (root.Height > 0)
+        {
+            garbage.AddChildren(new Page(0, root.Height, root.Top));
+        }
+
+        if (root.ExpiringFields > 0)
+        {
+            garbage.Add(TimerHeight, link: default);
+        }
+
         return (Root.KeyOf(HiddenKind.Garbage, root.Id.Span, root.NextPage), garbage.Encode());
     }
 

@@ -1,5 +1,6 @@
 using System.Buffers.Binary;
 using Flotilla.Primitives;
+using Flotilla.Redis.Hashes;
 using Flotilla.Topology;
 
 namespace Flotilla.Redis.Collections;
@@ -19,7 +20,7 @@ namespace Flotilla.Redis.Collections;
 /// <param name="Head">The type's metadata. A stream's head begins with its length, as 8 bytes, big-endian.</param>
 /// <param name="Id">A hash tag and a unique name, which prefix the keys of the collection's pages; empty if it never had any.</param>
 /// <param name="NextPage">The number for the next new page. Numbers are never reused.</param>
-/// <param name="Count">The number of elements. A member of a sorted set has two.</param>
+/// <param name="Count">The number of elements. A member of a sorted set has two, and a field with a TTL has three.</param>
 /// <param name="Bytes">The total size of the elements.</param>
 /// <param name="Height">The height of the top page; 0 if that page has all elements.</param>
 /// <param name="Top">The top page.</param>
@@ -44,8 +45,11 @@ public readonly record struct Root(
     {
         RecordType.Stream => BinaryPrimitives.ReadInt64BigEndian(Head.Span),
         RecordType.SortedSet => Count / 2,
-        _ => Count,
+        _ => Count - (2 * ExpiringFields),
     };
+
+    /// <summary>The number of a hash's fields that have a TTL; 0 for other types.</summary>
+    public long ExpiringFields => Type == RecordType.Hash ? FieldExpiries.CountIn(Head.Span) : 0;
 
     /// <summary>Reads the value of a record. The parts are slices of it. Null for a string, and for a hash that is one value.</summary>
     public static Root? Read(ReadOnlyMemory<byte> value)
@@ -150,7 +154,7 @@ public readonly record struct Root(
         const int typeAndZeroBytes = 2;
         const int varintCount = 6; // Two lengths and four numbers.
         Span<byte> fields = stackalloc byte[typeAndZeroBytes + Head.Length + Id.Length + (varintCount * Encoded.MaxVarintBytes)];
-        fields[0] = (byte)Type;
+        fields[0] = ExpiringFields > 0 ? RecordTypes.ExpiringHash : (byte)Type;
         fields[1] = 0;
         var at = Encoded.WriteBytes(fields, typeAndZeroBytes, Head.Span);
         at = Encoded.WriteBytes(fields, at, Id.Span);

@@ -111,11 +111,17 @@ internal sealed class MemberScan(DataRun call)
     }
 
     /// <summary>
-    /// Returns the page of a hash that is stored as one value, and sets the cursor for the reply. Such a hash is not sorted by position. It
-    /// is paged by position anyway, so that a cursor stays valid if the hash grows into a <see cref="Collection"/>.
+    /// Returns the page of a hash, and sets the cursor for the reply. A hash that is stored as one value is not sorted by position. It is
+    /// paged by position anyway, so that a cursor stays valid if the hash grows into a <see cref="Collection"/>.
     /// </summary>
     public IEnumerable<HashField> Page(in Hash hash)
     {
+        if (hash.Large is { } tree)
+        {
+            var isTreeOnlyForTtls = hash.Expiries is not null && IsSmall(tree, FewFields);
+            return isTreeOnlyForTtls ? hash.Fields : hash.LiveAmong(Page(tree));
+        }
+
         if (hash.Count <= FewFields || call.Records.Level < FormatLevel.RedisCounts)
         {
             return hash.Fields;

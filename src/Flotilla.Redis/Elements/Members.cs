@@ -1,5 +1,6 @@
 using System.Buffers.Binary;
 using Flotilla.Redis.Collections;
+using Flotilla.Redis.Hashes;
 using Flotilla.Topology;
 
 namespace Flotilla.Redis.Elements;
@@ -46,9 +47,14 @@ internal static class Members
 
     /// <summary>
     /// The number of members. A sorted set stores each member twice: the first half of its elements has the keys described here, and the
-    /// second half is ordered by score.
+    /// second half is ordered by score. In a hash, the elements for the TTLs follow the fields (<see cref="FieldExpiries"/>).
     /// </summary>
-    public static long CountOf(Collection collection) => collection.Type == RecordType.SortedSet ? collection.Count / 2 : collection.Count;
+    public static long CountOf(Collection collection) => collection.Type switch
+    {
+        RecordType.SortedSet => collection.Count / 2,
+        RecordType.Hash => collection.Count - (2 * FieldExpiries.CountIn(collection.Head.Span)),
+        _ => collection.Count,
+    };
 
     /// <summary>
     /// Returns the keys of the members that the arguments name, from index <c>first</c> on, taking every <c>step</c>-th argument.

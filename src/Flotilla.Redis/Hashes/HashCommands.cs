@@ -179,7 +179,7 @@ internal static class HashCommands
         }
     }
 
-    /// <summary>HSCAN. A small hash that is stored as one value is returned whole, whatever the cursor, as in Redis.</summary>
+    /// <summary>HSCAN. A small hash is returned whole, whatever the cursor, as in Redis.</summary>
     public static void Scan(DataRun call)
     {
         var scan = new MemberScan(call);
@@ -187,8 +187,7 @@ internal static class HashCommands
             && Hash.TryOpen(call, out var hash)
             && scan.TryOptions(keyExists: hash.Count > 0, mayOmitValues: call.Records.HasCollections))
         {
-            var fields = hash.Large is { } large ? scan.Page(large).Select(Hash.FieldOf) : scan.Page(in hash);
-            foreach (var (name, value) in fields)
+            foreach (var (name, value) in scan.Page(in hash))
             {
                 scan.Offer(name, value);
             }
@@ -231,9 +230,10 @@ internal static class HashCommands
         return hash.TrySave();
     }
 
+    // As in Redis, an increment keeps the field's TTL.
     private static bool TryPut(Hash hash, ReadOnlyMemory<byte> name, ReadOnlyMemory<byte> value)
     {
-        _ = hash.Set(name, value);
+        _ = hash.Set(name, value, keepsExpiry: true);
         return hash.TrySave();
     }
 }

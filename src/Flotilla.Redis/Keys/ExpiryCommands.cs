@@ -8,16 +8,6 @@ namespace Flotilla.Redis.Keys;
 /// </summary>
 internal static class ExpiryCommands
 {
-    [Flags]
-    private enum Condition
-    {
-        None = 0,
-        HasNoExpiry = 1,
-        HasExpiry = 2,
-        IsLater = 4,
-        IsEarlier = 8,
-    }
-
     /// <summary>Sets the expiry. A time that is over deletes the record.</summary>
     public static void Expire(DataRun call, bool isAbsolute, int unitMs)
     {
@@ -35,7 +25,7 @@ internal static class ExpiryCommands
         }
 
         var expiresAtMs = isAbsolute ? call.Records.Time.ToLog(time * unitMs) : fromMs + (time * unitMs);
-        if (!call.Records.TryFind(call[1], out var record) || !Holds(condition, record.ExpiresAtMs, expiresAtMs))
+        if (!call.Records.TryFind(call[1], out var record) || !condition.Holds(record.ExpiresAtMs, expiresAtMs))
         {
             call.Reply.Number(0);
             return;
@@ -86,20 +76,13 @@ internal static class ExpiryCommands
         call.Reply.Number(expires);
     }
 
-    private static bool TryCondition(DataRun call, out Condition condition)
+    private static bool TryCondition(DataRun call, out ExpiryCondition condition)
     {
-        condition = Condition.None;
+        condition = ExpiryCondition.None;
         for (var at = 3; at < call.Count; at++)
         {
-            var option = call.Option(at) switch
-            {
-                "NX" => Condition.HasNoExpiry,
-                "XX" => Condition.HasExpiry,
-                "GT" => Condition.IsLater,
-                "LT" => Condition.IsEarlier,
-                _ => Condition.None,
-            };
-            if (option == Condition.None)
+            var option = ExpiryConditions.Of(call.Option(at));
+            if (option == ExpiryCondition.None)
             {
                 return call.Fail($"ERR Unsupported option {Encoding.Latin1.GetString(call[at].Span)}");
             }
@@ -107,30 +90,12 @@ internal static class ExpiryCommands
             condition |= option;
         }
 
-        if (condition.HasFlag(Condition.HasNoExpiry) && condition != Condition.HasNoExpiry)
+        if (condition.HasFlag(ExpiryCondition.HasNoExpiry) && condition != ExpiryCondition.HasNoExpiry)
         {
             return call.Fail("ERR NX and XX, GT or LT options at the same time are not compatible");
         }
 
-        var hasBothComparisons = condition.HasFlag(Condition.IsLater | Condition.IsEarlier);
+        var hasBothComparisons = condition.HasFlag(ExpiryCondition.IsLater | ExpiryCondition.IsEarlier);
         return !hasBothComparisons || call.Fail("ERR GT and LT options at the same time are not compatible");
-    }
-
-    // Whether all given conditions hold. A record without expiry counts as one that expires after every other.
-    private static bool Holds(Condition required, long oldMs, long newMs)
-    {
-        var hasExpiry = oldMs != 0;
-        var fulfilled = hasExpiry ? Condition.HasExpiry : Condition.HasNoExpiry;
-        if (hasExpiry && newMs > oldMs)
-        {
-            fulfilled |= Condition.IsLater;
-        }
-
-        if (!hasExpiry || newMs < oldMs)
-        {
-            fulfilled |= Condition.IsEarlier;
-        }
-
-        return fulfilled.HasFlag(required);
     }
 }

@@ -1,5 +1,6 @@
 using System.Text;
 using Flotilla.Redis.Collections;
+using Flotilla.Redis.Hashes;
 using Flotilla.Topology;
 
 namespace Flotilla.Redis.Keys;
@@ -82,6 +83,7 @@ internal static class KeyCommands
             var copy = call.Create(2, root.Type, record.ExpiresAtMs);
             copy.Head = source.Head;
             copy.Append(source.Read(0, source.Count));
+            FieldTimer.Copy(call.Writable, in root, copy);
             call.Reply.Number(1);
         }
         else
@@ -164,6 +166,7 @@ internal static class KeyCommands
 
         call.Writable.Put(call[2], record.KeepValue(), record.ExpiresAtMs);
         call.Writable.PutRoot(call[1], default, 0); // Removes the old key, but keeps the pages, which the new key now owns.
+        FieldTimer.Rename(call.Writable, record.Value, call[2]);
         isRenamed = true;
         return true;
     }

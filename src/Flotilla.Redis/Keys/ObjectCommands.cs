@@ -2,6 +2,7 @@ using System.Text;
 using Flotilla.Primitives;
 using Flotilla.Redis.Collections;
 using Flotilla.Redis.Elements;
+using Flotilla.Redis.Hashes;
 using Flotilla.Redis.Sets;
 
 namespace Flotilla.Redis.Keys;
@@ -95,6 +96,8 @@ internal static class ObjectCommands
     private static string EncodingOf(Collection? collection) => collection switch
     {
         { Type: RecordType.Stream } => "stream",
+        { Type: RecordType.Hash, Head.IsEmpty: false } hash when MemberScan.IsSmall(hash, MostPackedFields)
+            && hash.Read(0, Members.CountOf(hash)).Select(Hash.FieldOf).All(IsPacked) => "listpackex",
         { Type: RecordType.List } list => list.Bytes <= PackedListBytes ? "listpack" : "quicklist",
         { Type: RecordType.SortedSet } set => IsPacked(set) ? "listpack" : "skiplist",
         { Type: RecordType.Set } set when SetCommands.HasFewIntegers(set) => "intset",
@@ -103,8 +106,9 @@ internal static class ObjectCommands
     };
 
     private static bool IsPackedHash(ReadOnlyMemory<byte> value) =>
-        HashValue.ReadHead(value) is { Count: <= MostPackedFields } hash
-        && hash.Fields.All(static field => Math.Max(field.Name.Length, field.Value.Length) <= LongestPacked);
+        HashValue.ReadHead(value) is { Count: <= MostPackedFields } hash && hash.Fields.All(IsPacked);
+
+    private static bool IsPacked(HashField field) => Math.Max(field.Name.Length, field.Value.Length) <= LongestPacked;
 
     private static bool IsPacked(Collection set) => MemberScan.IsSmall(set)
         && set.Read(0, Members.CountOf(set)).All(static member => Members.NameOf(member.Key).Length <= LongestPacked);

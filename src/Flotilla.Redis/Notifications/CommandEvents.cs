@@ -52,6 +52,9 @@ internal sealed class CommandEvents(
             case "set" when call.HasPutExpired:
                 NotifyOfExpiredSet();
                 break;
+            case "hsetex" when changeOf(call[1]) is { IsChanged: true } change:
+                NotifyOfFieldsSet(change);
+                break;
             case "lmove" or "blmove":
                 NotifyOfMove(from: call.Option(3), to: call.Option(4));
                 break;
@@ -95,6 +98,15 @@ internal sealed class CommandEvents(
         notify(KeyEventKinds.Strings, "set", call[1]);
         notify(KeyEventKinds.Generic, "expire", call[1]);
         notify(KeyEventKinds.Expired, "expired", call[1]);
+    }
+
+    /// <summary>Redis stores the fields even if their expiry time has passed, and then deletes them.</summary>
+    private void NotifyOfFieldsSet(KeyChange change)
+    {
+        NotifyIf(!change.Existed, KeyEventKinds.NewKeys, "new");
+        notify(KeyEventKinds.Hashes, "hset", call[1]);
+        NotifyIf(call.FieldEvent is not null, KeyEventKinds.Hashes, call.FieldEvent!);
+        NotifyIf(!change.Exists, KeyEventKinds.Generic, "del");
     }
 
     private void NotifyOfEachKey()
@@ -183,7 +195,7 @@ internal sealed class CommandEvents(
         "zincrby" => "zincr",
         "sort" => "sortstore",
         "xgroup" => $"xgroup-{call.Option(1).ToLowerInvariant()}",
-        _ => Name,
+        _ => call.FieldEvent ?? Name,
     };
 
     private string OptionBehindKeys() => call.Option(call.Command.KeysAmong(call.Arguments).Last + 1);

@@ -23,11 +23,11 @@ internal sealed class RedisRoute(IGateway gateway, RequestLimits limits)
     private const int WriteReplyBytes = 64 << 10;
 
     private static readonly RespLimits Limits = new() { MaxArguments = RedisBatch.MaxArguments };
-    private static readonly string[] Reads = ["lrange", "zrange", "sscan", "hscan", "xrange", "xinfo", "xpending"];
+    private static readonly string[] Reads = ["lrange", "zrange", "sscan", "hscan", "hmget", "hpttl", "xrange", "xinfo", "xpending"];
 
     private static readonly string[] Writes =
     [
-        "del", "rename", "pexpire", "pexpireat", "persist", "rpush", "sadd", "zadd", "hset",
+        "del", "rename", "pexpire", "pexpireat", "persist", "rpush", "sadd", "zadd", "hset", "hpexpireat", "hdel",
         "xadd", "xdel", "xtrim", "xsetid", "xgroup", "xclaim", "xreadgroup",
     ];
 

@@ -23,7 +23,10 @@ internal readonly partial record struct ShownValue(ReadOnlyMemory<byte> Bytes, s
     /// <summary>The type of a small hash whose field names and values are all shown in base64, because one of them is not UTF-8.</summary>
     public const string HashBase64 = "hash-base64";
 
-    /// <summary>The type of a large hash. It has its own name, so that no client mistakes the summary for the fields.</summary>
+    /// <summary>
+    /// The type of a large hash, and of one in which fields have a TTL. It has its own name, so that no client mistakes the summary for the
+    /// fields.
+    /// </summary>
     public const string LargeHash = "hash-large";
 
     /// <summary>The stored bytes of a type that this release does not know.</summary>
@@ -49,13 +52,17 @@ internal readonly partial record struct ShownValue(ReadOnlyMemory<byte> Bytes, s
     /// </summary>
     public ReadOnlyMemory<byte> ToStored() => Type is Hash or HashBase64 ? ToHash() : Bytes;
 
-    [GeneratedRegex("""^\{"redisType":"[a-z]+","length":[0-9]+,"bytes":[0-9]+\}$""", RegexOptions.None, Timeout.Infinite)]
+    [GeneratedRegex(
+        """^\{"redisType":"[a-z]+","length":[0-9]+,"bytes":[0-9]+(?:,"expiringFields":[0-9]+)?\}$""",
+        RegexOptions.None,
+        Timeout.Infinite)]
     private static partial Regex Summary();
 
     private static ShownValue SummaryOf(in Root root)
     {
         var name = RecordTypes.NameOf(root.Type);
-        var json = $$"""{"redisType":"{{name}}","length":{{root.Length}},"bytes":{{root.Bytes}}}""";
+        var expiring = root.ExpiringFields > 0 ? $",\"expiringFields\":{root.ExpiringFields}" : "";
+        var json = $$"""{"redisType":"{{name}}","length":{{root.Length}},"bytes":{{root.Bytes}}{{expiring}}}""";
         return new ShownValue(Encoding.ASCII.GetBytes(json), root.Type == RecordType.Hash ? LargeHash : name);
     }
 

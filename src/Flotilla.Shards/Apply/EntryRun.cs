@@ -45,7 +45,7 @@ public sealed class EntryRun
         _context = new EntryContext(machine);
         _fetcher = new RecordFetcher(_context, _commands);
         _executor = new CommandExecutor(machine, _context);
-        _expiration = new Expiration(machine);
+        _expiration = new Expiration(machine, new FieldRemoval(machine, _context));
         _steps = new ShardSteps(machine, _expiration);
     }
 

@@ -8,7 +8,7 @@ namespace Flotilla.Shards.Apply;
 /// latest timestamp in the shard's log. Expiry depends on it and not on a local clock, so all replicas remove the same records at the same
 /// entry.
 /// </summary>
-internal sealed class Expiration(StateMachine machine)
+internal sealed class Expiration(StateMachine machine, FieldRemoval fields)
 {
     private bool IsDue => machine.Expiry.MayBeDue(machine.LogTimeMs);
 
@@ -40,7 +40,11 @@ internal sealed class Expiration(StateMachine machine)
 
             // The last key may be that of a garbage record, which lists the pages of a deleted collection. Its expiry removes those pages.
             var endsWithGarbage = keys is [.., var last] && HiddenKeys.Is(HiddenKind.Garbage, last);
-            foreach (var pause in machine.Store.ForEach(keys.SkipLast(endsWithGarbage ? 1 : 0), static key => key, machine.Writer.Expire))
+
+            // It may also be the timer of a hash, whose expiry removes the hash's expired fields.
+            var endsWithTimer = HiddenKeys.Is(HiddenKind.Timer, keys.LastOrDefault());
+            var records = keys.SkipLast(endsWithGarbage || endsWithTimer ? 1 : 0);
+            foreach (var pause in machine.Store.ForEach(records, static key => key, machine.Writer.Expire))
             {
                 yield return pause;
             }
@@ -54,6 +58,15 @@ internal sealed class Expiration(StateMachine machine)
                 }
 
                 removalsLeft -= garbage.Removed;
+            }
+            else if (endsWithTimer)
+            {
+                foreach (var pause in fields.Run(keys[^1]))
+                {
+                    yield return pause;
+                }
+
+                removalsLeft -= fields.Removed;
             }
         }
     }

@@ -39,7 +39,7 @@ internal sealed class GarbageRemoval
         while (_remaining.Pages.Count > 0 && Removed < maxCost)
         {
             var pages = TakeNextPages(key, maxCost);
-            foreach (var pause in store.ForEach(pages, static page => page.Key, page => RemovePage(page.Key, page.Height, store)))
+            foreach (var pause in store.ForEach(pages, static page => page.Key, page => RemovePage(page.Key, page.Height, store, expiry)))
             {
                 yield return pause;
             }
@@ -81,7 +81,8 @@ internal sealed class GarbageRemoval
         {
             var (height, link) = _remaining.Pages[^1];
             _remaining.Pages.RemoveAt(_remaining.Pages.Count - 1);
-            taken.Add((Root.KeyOf(HiddenKind.Page, CollectionIdOf(garbageKey), link.Number), height));
+            var kind = height == Garbage.TimerHeight ? HiddenKind.Timer : HiddenKind.Page;
+            taken.Add((Root.KeyOf(kind, CollectionIdOf(garbageKey), link.Number), height));
             Removed++;
             if (height > 0)
             {
@@ -98,11 +99,18 @@ internal sealed class GarbageRemoval
     private static ReadOnlySpan<byte> CollectionIdOf(byte[] garbageKey) => HiddenKeys.TagAndNameOf(garbageKey)[..^sizeof(long)];
 
     // The children of an inner page take its place in the list of remaining pages.
-    private void RemovePage(byte[] key, int height, ChecksummedStore store)
+    private void RemovePage(byte[] key, int height, ChecksummedStore store, ExpiryIndex expiry)
     {
         if (height > 0 && store.TryGet(key, out var record))
         {
-            _remaining.AddChildren(new Page(0, height, record.Value));
+            if (height == Garbage.TimerHeight)
+            {
+                expiry.Change(key, record.ExpiresAtMs, 0);
+            }
+            else
+            {
+                _remaining.AddChildren(new Page(0, height, record.Value));
+            }
         }
 
         store.Remove(key);

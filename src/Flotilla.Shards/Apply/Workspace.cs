@@ -2,7 +2,7 @@ using Flotilla.Data;
 using Flotilla.Primitives;
 using Flotilla.Redis;
 using Flotilla.Redis.Collections;
-using Flotilla.Redis.Notifications;
+using Flotilla.Redis.Hashes;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.Requests.Batches;
 using Flotilla.Shards.Requests.Scripting;
@@ -116,6 +116,9 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
     /// <summary>The earliest expiry of the records that commands have found or listed; 0 if none expires.</summary>
     public long DueMs { get; private set; }
 
+    /// <summary>Whether a command has found or written a hash in which fields have a TTL.</summary>
+    public bool UsesFieldTtls { get; private set; }
+
     /// <summary>How many random numbers the present command of the batch has drawn, with the calls of its script.</summary>
     public uint Picks
     {
@@ -153,6 +156,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
         Found = 0;
         HasChanged = false;
         DueMs = 0;
+        UsesFieldTtls = false;
         LastWork = 0;
         Steps = 0;
         _before = default;
@@ -182,7 +186,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
         LastWork += Work.OfCommand + Work.OfRecords(_touchedBytes, arguments.Count) + (Call.Steps * Work.OfStep);
         if (outcome == RunOutcome.NotFetched)
         {
-            Named = [.. command.KeysOf(arguments).Select(KeyOf).Where(key => !changes.Has(key))];
+            Named = [.. command.KeysOf(arguments).Select(FullKeyOf).Where(key => !changes.Has(key))];
             return outcome;
         }
 
@@ -196,9 +200,9 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
         }
 
         // Only a write that has succeeded causes notifications.
-        if (KeyEvents is { } wanted && outcome == RunOutcome.Done && command.IsWrite && !IsError(Reply.Last.Span))
+        if (KeyEvents is not null && outcome == RunOutcome.Done && command.IsWrite && !IsError(Reply.Last.Span))
         {
-            AddEvents(wanted);
+            CommandNotifications.Add(Call, this, store, changes, _before.Changes);
         }
 
         return outcome;
@@ -273,12 +277,16 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
         }
     }
 
-    public bool MayUse(ReadOnlyMemory<byte> key) => RedisBatch.MayUse(KeyOf(key).Span, Slot);
+    public void DependOn(long expiresAtMs) => NoteExpiry(expiresAtMs > LogTimeMs ? expiresAtMs : 0);
+
+    public ReadOnlyMemory<byte> FullKeyOf(ReadOnlyMemory<byte> key) => RedisDatabase.KeyOf(Prefix, key);
+
+    public bool MayUse(ReadOnlyMemory<byte> key) => RedisBatch.MayUse(FullKeyOf(key).Span, Slot);
 
     public bool TryFind(ReadOnlyMemory<byte> key, out Record record)
     {
         var fullKey = FetchOrInterrupt(key);
-        var isFound = changes.TryFind(fullKey, LogTimeMs, out record);
+        var isFound = changes.TryFind(fullKey, LogTimeMs, out record) && !IsExpiredHash(record.Value);
         if (isFound)
         {
             if (store.Reads is { IsKept: true } reads && Call.Command.CountsAsUse(IsNoTouch))
@@ -294,7 +302,10 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
         return isFound;
     }
 
-    public void Prefetch(IEnumerable<byte[]> keys) => store.Prefetch(keys.Select(key => KeyOf(key)));
+    public bool TryFindTimer(byte[] key, out Record timer) =>
+        Fetch(key) ? changes.TryFind(key, nowMs: 0, out timer) : throw new CommandInterruptedException(error: null);
+
+    public void Prefetch(IEnumerable<byte[]> keys) => store.Prefetch(keys.Select(key => FullKeyOf(key)));
 
     public ulong NextChance()
     {
@@ -355,7 +366,13 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
 
     public void PutRoot(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs)
     {
-        var fullKey = KeyOf(key);
+        // A new collection may replace a hash whose fields have all expired. The command has not seen that hash, and left its pages.
+        var fullKey = FullKeyOf(key);
+        if (UsesFieldTtls && changes.TryFind(fullKey, LogTimeMs, out var old) && IsExpiredHash(old.Value))
+        {
+            DropPages(fullKey, []);
+        }
+
         if (value.IsEmpty)
         {
             Delete(fullKey);
@@ -379,43 +396,22 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
         }
     }
 
-    public byte[] NewId(ReadOnlyMemory<byte> key) => Root.NewId(KeyOf(key).Span, Version, NowMs, _idCount++);
+    public byte[] NewId(ReadOnlyMemory<byte> key) => Root.NewId(FullKeyOf(key).Span, Version, NowMs, _idCount++);
 
     private static bool IsError(ReadOnlySpan<byte> reply) => reply is [(byte)'-', ..];
 
     private static long SizeOf(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value) => QuotaCounts.SizeOf(key.Span, value.Span).Bytes;
 
-    private void AddEvents(KeyEvents wanted)
+    private bool IsExpiredHash(ReadOnlyMemory<byte> value)
     {
-        if (Call.Command.Name == DataCommands.AnnounceName)
-        {
-            changes.Events.Clear();
-        }
-
-        var changed = changes.ChangedSince(_before.Changes, LogTimeMs);
-        new CommandEvents(Call, ChangeOf, Add).Notify();
-
-        KeyChange ChangeOf(ReadOnlyMemory<byte> name)
-        {
-            // A key that the command has not read may be on disk.
-            var key = KeyOf(name);
-            var record = default(Record);
-            var exists = (changes.Has(key) || store.Knows(key.Span)) && changes.TryFind(key, LogTimeMs, out record);
-            var existedBefore = changed.GetValueOrDefault(key, exists);
-            return new KeyChange(existedBefore, exists, changed.ContainsKey(key), record.ExpiresAtMs != 0);
-        }
-
-        void Add(KeyEventKinds kind, string name, ReadOnlyMemory<byte> key)
-        {
-            if (wanted.Wants(kind))
-            {
-                changes.Events.Add(new KeyEvent(kind, name, KeyOf(key).ToArray()));
-            }
-        }
+        var hasTtls = RecordTypes.HasExpiringFields(value.Span);
+        UsesFieldTtls |= hasTtls;
+        return hasTtls && FieldExpiries.HaveAllExpired(this, value);
     }
 
     private void Write(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs)
     {
+        UsesFieldTtls |= RecordTypes.HasExpiringFields(value.Span);
         CountWritten(value.Length);
         if (IsGrowthCounted(key))
         {
@@ -465,7 +461,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
     // Returns the key with its database's prefix. If the record is not in memory, requests it and interrupts the command.
     private ReadOnlyMemory<byte> FetchOrInterrupt(ReadOnlyMemory<byte> key)
     {
-        var fullKey = KeyOf(key);
+        var fullKey = FullKeyOf(key);
         if (Fetch(fullKey))
         {
             return fullKey;
@@ -490,6 +486,4 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
         _needed.Add(key);
         return store.Fetch(key.Span);
     }
-
-    private ReadOnlyMemory<byte> KeyOf(ReadOnlyMemory<byte> key) => RedisDatabase.KeyOf(Prefix, key);
 }

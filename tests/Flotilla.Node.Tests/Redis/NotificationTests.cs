@@ -145,15 +145,15 @@ public sealed class NotificationTests
         Assert.Equal("*[$sunsubscribe $news :0] +PONG", await CallAsync(sharded, "SUNSUBSCRIBE", "PING"));
     }
 
-    private static async Task<RedisConnection> ListenAsync(SimulatedCluster cluster, int node, string pattern, bool isCluster = false)
+    internal static async Task<RedisConnection> ListenAsync(SimulatedCluster cluster, int node, string pattern, bool isCluster = false)
     {
         var listener = await cluster.RedisToAsync(node, isCluster);
         _ = await listener.CallAsync("PSUBSCRIBE", pattern);
         return listener;
     }
 
-    // The end of each channel's name, and its message.
-    private static async Task<string> HeardAsync(RedisConnection listener)
+    /// <summary>The end of each channel's name, and its message.</summary>
+    internal static async Task<string> HeardAsync(RedisConnection listener)
     {
         await Claim.PassAsync(0.1);
         var heard = new List<string>();

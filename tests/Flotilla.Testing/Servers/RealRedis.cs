@@ -16,13 +16,18 @@ internal sealed class RealRedis : IAsyncDisposable
 
     public string Url => $"redis://127.0.0.1:{Port}";
 
-    public static async Task<RealRedis> StartAsync(params string[] settings)
+    /// <summary>Starts the Redis on the <c>PATH</c>.</summary>
+    public static Task<RealRedis> StartAsync(params string[] settings)
     {
         Needs.Redis();
-        var redis = new RealRedis();
-        await redis.RunAsync(settings);
-        redis._connection = await RedisConnection.OpenAsync(redis.Port);
-        return redis;
+        return StartProgramAsync("redis-server", settings);
+    }
+
+    /// <summary>Starts the Redis of <see cref="Needs.NewRedis"/>.</summary>
+    public static Task<RealRedis> StartNewAsync()
+    {
+        Needs.NewRedis();
+        return StartProgramAsync(Path.Combine(WorkTree.Root, Needs.NewRedisServer), []);
     }
 
     /// <summary>Runs commands whose words are separated by spaces. Returns the last reply.</summary>
@@ -51,6 +56,14 @@ internal sealed class RealRedis : IAsyncDisposable
         Directory.Delete(_folder, recursive: true);
     }
 
+    private static async Task<RealRedis> StartProgramAsync(string program, string[] settings)
+    {
+        var redis = new RealRedis();
+        await redis.RunAsync(program, settings);
+        redis._connection = await RedisConnection.OpenAsync(redis.Port);
+        return redis;
+    }
+
     private async Task<string> CallAsync(params string[] command)
     {
         var reply = await _connection.CallAsync(command);
@@ -58,7 +71,7 @@ internal sealed class RealRedis : IAsyncDisposable
         return reply;
     }
 
-    private async Task RunAsync(string[] settings)
+    private async Task RunAsync(string program, string[] settings)
     {
         (Port, OtherPort) = (TestPorts.Next(), TestPorts.Next());
         string[] arguments =
@@ -66,7 +79,7 @@ internal sealed class RealRedis : IAsyncDisposable
             "--bind", "127.0.0.1", "--port", $"{Port}", "--dir", _folder, "--save", "",
             .. settings.Select(word => word is "PORT" ? $"{OtherPort}" : word is "BUS" ? $"{TestPorts.Next()}" : word),
         ];
-        var start = new ProcessStartInfo("redis-server", arguments) { RedirectStandardOutput = true, UseShellExecute = false };
+        var start = new ProcessStartInfo(program, arguments) { RedirectStandardOutput = true, UseShellExecute = false };
         start.Environment["LC_ALL"] = "C"; // SORT ALPHA depends on it.
         _process = Process.Start(start)!;
         var log = "";

@@ -3,6 +3,7 @@ using Flotilla.Data.Cache;
 using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Redis;
+using Flotilla.Redis.Hashes;
 using Flotilla.Shards.Apply;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.Requests.Batches;
@@ -85,6 +86,8 @@ public sealed class RedisRead : IDataRecords
     internal LogIndex FirstBlockedAt { get; init; } = new(ulong.MaxValue);
 
     long IDataRecords.NowMs => _nowMs;
+
+    long IDataRecords.LogTimeMs => _machine!.LogTimeMs;
 
     ShardTime IDataRecords.Time => _machine!.Ownership.Time;
 
@@ -223,6 +226,22 @@ public sealed class RedisRead : IDataRecords
         return !page.IsEmpty;
     }
 
+    bool IDataRecords.TryFindTimer(byte[] key, out Record timer) =>
+        Fetch(key) ? _machine!.Store.TryGet(key, out timer) : throw new CommandInterruptedException(error: null);
+
+    void IDataRecords.DependOn(long expiresAtMs)
+    {
+        if (expiresAtMs <= _machine!.LogTimeMs)
+        {
+            // If the field has expired during a hold, a script may still renew it.
+            _hasMetLock |= expiresAtMs > _machine.Guards.Holds.TimeOf(_commands[Answered].Slot);
+        }
+        else if (expiresAtMs <= _nowMs)
+        {
+            _pendingExpiryMs = _nowMs; // The command may depend on further fields that have expired by now.
+        }
+    }
+
     bool IDataRecords.TryFind(ReadOnlyMemory<byte> key, out Record record)
     {
         if (!IsInMemory && !Fetch(RedisDatabase.KeyOf(Head.Prefix, key)))
@@ -237,6 +256,16 @@ public sealed class RedisRead : IDataRecords
         if (!TryGet(KeyOf(key.Span), out record) || LogTime.IsExpired(record.ExpiresAtMs, _machine.LogTimeMs))
         {
             return false;
+        }
+
+        if (RecordTypes.HasExpiringFields(record.Value.Span))
+        {
+            // Any prepared transaction may have seen a field that has expired since, so this read can't be ordered before it.
+            _hasMetLock |= _machine.HoldsUp(lockKey, new LogIndex(ulong.MaxValue));
+            if (FieldExpiries.HaveAllExpired(this, record.Value))
+            {
+                return false;
+            }
         }
 
         if (_machine.Store.Reads is { } reads && _call.Command.CountsAsUse(Head.IsNoTouch))

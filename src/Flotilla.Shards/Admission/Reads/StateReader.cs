@@ -108,6 +108,11 @@ internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
             return new(ReadState.Late, expiresAtMs);
         }
 
+        if (!stale && MayHaveExpiredFields(result.Value.Span, atMs))
+        {
+            return new(ReadState.Late, atMs);
+        }
+
         if (result.Code == ResultCode.Ok && !read.IsNoTouch)
         {
             Machine.Store.Reads?.Note(read.Key.Span);
@@ -171,8 +176,7 @@ internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
 
         // The page must wait for the log time if it includes a record that has expired only by the clock. A count does not show its
         // records, so it waits if any record of the shard may have expired.
-        var mayHaveExpiredByClock = Machine.NextExpiryMs <= atMs && Machine.LogTimeMs < atMs;
-        var latestExpiryMs = request.Counts && !stale && mayHaveExpiredByClock ? atMs : 0;
+        var latestExpiryMs = request.Counts && !stale && MayHaveExpiredByClock(atMs) ? atMs : 0;
         foreach (var record in page.Records)
         {
             // For eviction, only a read of named keys counts as a use of the records. A range scan does not.
@@ -186,6 +190,10 @@ internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
             {
                 latestExpiryMs = Math.Max(latestExpiryMs, record.ExpiresAtMs);
             }
+            else if (!stale && MayHaveExpiredFields(record.Value.Span, atMs))
+            {
+                latestExpiryMs = atMs;
+            }
         }
 
         if (latestExpiryMs > 0)
@@ -197,4 +205,10 @@ internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
         Output.Pages.Add((read.Id, page.InWallTime(Ownership.Time) with { TimeMs = timeMs }));
         return new(ReadState.Answered);
     }
+
+    private bool MayHaveExpiredByClock(long atMs) => Machine.NextExpiryMs <= atMs && Machine.LogTimeMs < atMs;
+
+    // The record of a hash does not show when its fields expire. So the read waits for the entry that removes whatever has expired.
+    private bool MayHaveExpiredFields(ReadOnlySpan<byte> value, long atMs) =>
+        Redis.RecordTypes.HasExpiringFields(value) && MayHaveExpiredByClock(atMs);
 }

@@ -56,6 +56,8 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     private int _uncountedBytes; // The largest ScriptHost.UncountedBytes of the present batch. A sum could exceed the size of a frame.
     private ulong _nextMark; // The mark that the next batch expects.
     private long _earliestExpiryMs = long.MaxValue; // The first expiry of a record that earlier batches have read or written.
+    private bool _usesFieldTtls; // A batch has used a hash in which fields have a TTL.
+    private ulong _fieldRemovals; // The slot's count of removals when the round first used such a hash.
 
     /// <summary>Identifies the round uniquely within its shard.</summary>
     public (Term Term, ulong Number) Name { get; init; }
@@ -193,7 +195,26 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             return BusyCause.OutdatedScript;
         }
 
+        if (HaveFieldsBeenRemoved(records))
+        {
+            // An overdue script runs again while its slot is held, which also stops the removal of fields.
+            return records.UsesFieldTtls ? BusyCause.OverdueScript : BusyCause.OutdatedScript;
+        }
+
         return LogTime.IsExpired(records.DueMs, nowMs) ? BusyCause.OverdueScript : null;
+    }
+
+    // Removing expired fields rewrites stored pages, which then may not fit to the pages that the round has changed.
+    private bool HaveFieldsBeenRemoved(Workspace records)
+    {
+        _usesFieldTtls |= records.UsesFieldTtls;
+        var removals = machine.Guards.FieldRemovalsIn(records.Slot);
+        if (!_usesFieldTtls)
+        {
+            _fieldRemovals = removals;
+        }
+
+        return removals != _fieldRemovals;
     }
 
     private IEnumerable<Pause> RunCommands(DecodedBatch batch, Workspace records)

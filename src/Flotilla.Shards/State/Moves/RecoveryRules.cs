@@ -164,7 +164,7 @@ internal sealed class RecoveryRules(StateMachine machine)
         }
 
         private static bool IsPaged(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) =>
-            HiddenKeys.Is(HiddenKind.Page, key) || HiddenKeys.Is(HiddenKind.Garbage, key)
+            HiddenKeys.Is(HiddenKind.Page, key) || HiddenKeys.Is(HiddenKind.Garbage, key) || HiddenKeys.Is(HiddenKind.Timer, key)
             || (Root.HeaderBytesOf(value) is > 0 and var length && Root.Read(value[..length].ToArray()) is { Id.IsEmpty: false });
     }
 }

@@ -111,8 +111,8 @@ internal sealed class ExpiryIndex(IKeyIndex entries)
     /// disk.
     /// </summary>
     /// <remarks>
-    /// A <em>garbage record</em> stands for all pages of a deleted collection, which are removed with it. That is much work, so the list
-    /// ends after the first such record.
+    /// A <em>garbage record</em> stands for all pages of a deleted collection, which are removed with it. A <em>timer</em> stands for the
+    /// expired fields of a hash. Both may be much work, so the list ends after the first such record.
     /// </remarks>
     public List<byte[]> Take(long logTimeMs, int limit)
     {
@@ -137,7 +137,7 @@ internal sealed class ExpiryIndex(IKeyIndex entries)
             // The entry with a zero byte appended is the smallest possible entry after it.
             _position = [.. _position, 0];
             _isPositionExact = false;
-            if (HiddenKeys.Is(HiddenKind.Garbage, keys.LastOrDefault()))
+            if (HiddenKeys.Is(HiddenKind.Garbage, keys.LastOrDefault()) || HiddenKeys.Is(HiddenKind.Timer, keys.LastOrDefault()))
             {
                 break;
             }

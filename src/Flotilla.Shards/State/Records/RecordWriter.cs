@@ -18,7 +18,11 @@ namespace Flotilla.Shards.State.Records;
 /// <summary>When a change was made, and by which kind of command.</summary>
 /// <param name="LogTimeMs">The log time. For a prepared write of a transaction, it is the time of the Prepare.</param>
 /// <param name="IsRedis">A Redis command made the change. Such a command itself frees the pages of a collection that it replaces.</param>
-internal readonly record struct WriteOrigin(long LogTimeMs, bool IsRedis);
+internal readonly record struct WriteOrigin(long LogTimeMs, bool IsRedis)
+{
+    /// <summary>The change only removes expired hash fields. No script can have seen those, so the slot keeps its mark.</summary>
+    public bool IsExpiry { get; init; }
+}
 
 /// <summary>
 /// Writes and removes records for commands, for expiry, and for the merge that ends a period in a leaderless mode (a <em>register
@@ -110,6 +114,28 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
         machine.Expiry.Change(key, old.ExpiresAtMs, 0);
     }
 
+    /// <summary>Writes a hidden record, or removes it for null. Hidden records produce no events for watchers.</summary>
+    public void WriteHidden(ReadOnlySpan<byte> key, in Record? record, bool isNew)
+    {
+        if (isNew)
+        {
+            Store.Cache?.KnowMissing(key);
+        }
+
+        // The old expiry time is looked up only if there can be one: a new record has none, and pages never expire.
+        var isPage = HiddenKeys.Is(HiddenKind.Page, key);
+        var oldExpiryMs = !isNew && !isPage && Store.TryGet(key, out var old) ? old.ExpiresAtMs : 0;
+        machine.Expiry.Change(key, oldExpiryMs, record?.ExpiresAtMs ?? 0);
+        if (record is { } written)
+        {
+            Store.Put(in written);
+        }
+        else
+        {
+            Store.Remove(key);
+        }
+    }
+
     Version IMergeTarget.VersionOf(ReadOnlySpan<byte> key) => Store.TryGet(key, out var record) ? record.Version : Version.None;
 
     void IMergeTarget.Put(in Item item) => Put(new Record(item.Key, item.Value, item.Stamp.Version, item.ExpiresAtMs), ExpiryOf(item.Key));
@@ -130,7 +156,7 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
     private void Put(in Record record, long oldExpiryMs, WriteOrigin origin)
     {
         var (key, value, version, expiryMs) = record;
-        machine.Guards.NoteWrite(key.Span);
+        NoteWrite(key.Span, origin);
         if (machine.KeyEvents is { } events)
         {
             NotifyOfPut(events, in record, oldExpiryMs, origin);
@@ -162,6 +188,14 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
         }
 
         machine.Expiry.Change(key.Span, oldExpiryMs, expiryMs);
+    }
+
+    private void NoteWrite(ReadOnlySpan<byte> key, WriteOrigin origin)
+    {
+        if (!origin.IsExpiry)
+        {
+            machine.Guards.NoteWrite(key);
+        }
     }
 
     // The next commands probably write the collection again, so the cache changes its root in place.
@@ -254,7 +288,7 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
 
     private void Delete(ReadOnlySpan<byte> key, in Record old, WriteOrigin origin)
     {
-        machine.Guards.NoteWrite(key);
+        NoteWrite(key, origin);
         if (!origin.IsRedis)
         {
             machine.KeyEvents?.Add(KeyEventKinds.Generic, "del", key);
@@ -276,28 +310,6 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
             machine.RemovalMarks.Note(key, CurrentEntry);
             machine.MissingKeys.Note(key, version, CurrentEntry);
             machine.Events?.Add(cause, key, [], version);
-        }
-    }
-
-    // Hidden records produce no events for watchers.
-    private void WriteHidden(ReadOnlySpan<byte> key, in Record? record, bool isNew)
-    {
-        if (isNew)
-        {
-            Store.Cache?.KnowMissing(key);
-        }
-
-        // The old expiry time is looked up only if there can be one: a new record has none, and pages never expire.
-        var isPage = HiddenKeys.Is(HiddenKind.Page, key);
-        var oldExpiryMs = !isNew && !isPage && Store.TryGet(key, out var old) ? old.ExpiresAtMs : 0;
-        machine.Expiry.Change(key, oldExpiryMs, record?.ExpiresAtMs ?? 0);
-        if (record is { } written)
-        {
-            Store.Put(in written);
-        }
-        else
-        {
-            Store.Remove(key);
         }
     }
 

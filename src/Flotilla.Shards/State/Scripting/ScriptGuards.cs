@@ -29,6 +29,7 @@ internal sealed class ScriptGuards(StateMachine machine)
 {
     // For each slot, the number from which its mark is computed. A write increments it, and a complete batch of scripts replaces it.
     private readonly SlotNumbers _numbers = new();
+    private readonly SlotNumbers _fieldRemovals = new();
 
     public HeldSlots Holds { get; } = new(machine);
 
@@ -82,6 +83,13 @@ internal sealed class ScriptGuards(StateMachine machine)
 
     /// <summary>Records that all commands of a batch have run, by setting the mark that the next batch expects.</summary>
     public void NoteWhole(Slot slot, ScriptGuard guard) => _numbers.Set(slot, guard.Next);
+
+    /// <summary>
+    /// Counts how often expired hash fields were removed in a slot. That changes pages, but not the slot's mark. Not part of the state.
+    /// </summary>
+    public ulong FieldRemovalsIn(Slot slot) => _fieldRemovals.Of(slot);
+
+    public void NoteFieldRemoval(Slot slot) => _fieldRemovals.Set(slot, _fieldRemovals.Of(slot) + 1);
 
     /// <summary>Encodes the marks and holds. Empty if there are none, so that earlier releases can read images of earlier levels.</summary>
     public ReadOnlyMemory<byte> Encode()

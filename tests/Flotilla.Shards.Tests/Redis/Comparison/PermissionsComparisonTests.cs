@@ -4,21 +4,20 @@ using Flotilla.Testing.Servers;
 
 namespace Flotilla.Shards.Tests.Redis.Comparison;
 
-/// <summary>The permissions that commands need, against the ACL of the <c>redis-server</c> on the PATH.</summary>
+/// <summary>The permissions that commands need, against the ACL of Redis 8.8.</summary>
 public sealed class PermissionsComparisonTests
 {
     [Fact, Slow]
     public async Task A_key_needs_the_permission_to_write_where_it_does_in_Redis()
     {
-        await using var redis = await RealRedis.StartAsync();
+        await using var redis = await RealRedis.StartNewAsync();
         await redis.DoAsync("ACL SETUSER ann on +@all %R~* ~own");
         var grammar = new CommandGrammar(seed: 1);
         var replicas = new TwoReplicas();
         var different = new SortedSet<string>(StringComparer.Ordinal);
 
-        // Redis 7.0 has no WITHSCORE, and overlooks the key of a PFMERGE without sources.
         var lines = Enumerable.Range(0, 3000).Select(_ => grammar.Next().Words);
-        foreach (var words in lines.Where(static words => words.Length < 12 && words[^1] != "WITHSCORE" && words is not ["PFMERGE", _]))
+        foreach (var words in lines.Where(static words => words.Length < 12))
         {
             var arguments = Batches.ArgumentsOf(string.Join(' ', words));
             var command = DataCommand.Find(arguments[0].Span)!;

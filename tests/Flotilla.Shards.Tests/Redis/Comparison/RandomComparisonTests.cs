@@ -5,7 +5,7 @@ using Flotilla.Testing.Servers;
 
 namespace Flotilla.Shards.Tests.Redis.Comparison;
 
-/// <summary>Random commands against the <c>redis-server</c> on the PATH (tests/redis/README.md).</summary>
+/// <summary>Random commands against Redis 8.8 (tests/redis/README.md).</summary>
 public sealed class RandomComparisonTests
 {
     private const int CommandsOfSeed = 4000;
@@ -16,7 +16,7 @@ public sealed class RandomComparisonTests
         var seeds = Array.ConvertAll(
             (Environment.GetEnvironmentVariable("FLOTILLA_REDIS_SEEDS") ?? "1-2").Split('-'),
             static seed => int.Parse(seed, CultureInfo.InvariantCulture));
-        await using var redis = await RealRedis.StartAsync();
+        await using var redis = await RealRedis.StartNewAsync();
         var differences = Enumerable.Range(seeds[0], seeds[^1] - seeds[0] + 1).Select(seed => FirstDifference(redis.Port, seed));
         var report = string.Join('\n', differences.OfType<string>().Take(20));
         Assert.True(report.Length == 0, report);

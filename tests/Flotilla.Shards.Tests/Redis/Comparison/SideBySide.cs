@@ -15,7 +15,6 @@ internal sealed class SideBySide : IDisposable
     private readonly TcpClient _client = new() { NoDelay = true, ReceiveTimeout = 60_000 };
     private readonly BufferedStream _replies;
     private readonly Notifications _notifications;
-    private readonly bool _isBefore72;
 
     public SideBySide(int port, int protocol)
     {
@@ -23,7 +22,7 @@ internal sealed class SideBySide : IDisposable
         Array.ForEach(Busy, busy => Replicas.Applied += busy.Apply);
         _client.Connect(IPAddress.Loopback, port);
         _replies = new BufferedStream(_client.GetStream());
-        _isBefore72 = Theirs("HELLO", $"{protocol}").Items[3].Text.StartsWith("7.0.", StringComparison.Ordinal);
+        Theirs("HELLO", $"{protocol}");
         Theirs("FLUSHALL");
         Theirs("CONFIG", "SET", "notify-keyspace-events", Notifications.Setting);
         _notifications = new Notifications(port, Replicas);
@@ -39,8 +38,7 @@ internal sealed class SideBySide : IDisposable
     public (string Theirs, string Ours)? Run(string[] tags, string[] words)
     {
         var (hasHugeNumber, isScan) = (words.Any(static word => word.Contains("922337", StringComparison.Ordinal)), tags.Contains("scan"));
-        if ((_isBefore72 && (tags.Contains("7.2") || (tags.Contains("multi") && (hasHugeNumber || words.Contains("inf")))))
-            || (isScan && words is [_, _, not ("0" or "abc"), ..]))
+        if ((isScan && words is [_, _, not ("0" or "abc"), ..]) || MayCapEntriesRead(words) || SortsEmptyNumber(words))
         {
             return null;
         }
@@ -50,7 +48,6 @@ internal sealed class SideBySide : IDisposable
         var ours = isScan ? ScanAll(Ours, words) : Ours(words);
         if ((ours.Line.StartsWith("ERR string exceeds", StringComparison.Ordinal)
                 && words[0] is "APPEND" or "SETRANGE" or "BITFIELD" or "BITOP")
-            || (ours.Line.StartsWith("ERR Unbalanced", StringComparison.Ordinal) && _isBefore72)
             || (ours.Line.StartsWith("ERR a command may", StringComparison.Ordinal) && tags.Contains("pick") && hasHugeNumber))
         {
             return null;
@@ -62,6 +59,11 @@ internal sealed class SideBySide : IDisposable
             : tags.Contains("unordered") ? (Theirs(words).Sorted(WidthOf(words)), ours.Sorted(WidthOf(words)))
             : (StreamReplies.Comparable(words[0], Theirs(words)), StreamReplies.Comparable(words[0], ours));
         theirs = words[0] is ['Z', ..] or ['B', 'Z', ..] ? WithOurScores(theirs, ours, isScan) : theirs;
+        if (tags.Contains("expires"))
+        {
+            LetFieldsExpire(words);
+        }
+
         Theirs("PUBLISH", Notifications.End, "");
         var theirEvents = Comparable(words, _notifications.TakeTheirs());
         var ourEvents = Comparable(words, _notifications.TakeOurs());
@@ -97,10 +99,10 @@ internal sealed class SideBySide : IDisposable
     private static Reply WithoutStoredCount(Reply reply) =>
         reply.Kind == '$' && reply.Text.StartsWith("HYLL", StringComparison.Ordinal) ? reply.With(reply.Text.Remove(8, 8)) : reply;
 
-    // Redis does not pop here, but removes the members that we have popped. Before 7.2 it creates consumers at other times.
-    private string Comparable(string[] words, List<string> events) => string.Join(", ", events
+    // Redis does not pop here, but removes the members that we have popped. It may report each expired field on its own.
+    private static string Comparable(string[] words, List<string> events) => string.Join(", ", events
         .Where(one => !one.EndsWith(" popped", StringComparison.Ordinal))
-        .Where(one => !(_isBefore72 && one.Contains("createconsumer", StringComparison.Ordinal)))
+        .Where((one, at) => !one.Contains(":hexpired ", StringComparison.Ordinal) || at == events.IndexOf(one))
         .Select(one => words[0] == "SPOP" ? one.Replace(":srem ", ":spop ", StringComparison.Ordinal) : one));
 
     private static int WidthOf(string[] words) => words[0] is "HGETALL" or "HSCAN" or "ZSCAN" ? 2 : 1;
@@ -123,11 +125,11 @@ internal sealed class SideBySide : IDisposable
         }
     }
 
-    // Redis writes 17 digits in 7.0 and in scans. Else it may miss the fewest. It keeps the sign of 0 only in large sorted sets.
-    private Reply WithOurScores(Reply theirs, Reply ours, bool isScan = false) =>
+    // Redis writes 17 digits in scans. Else it may miss the fewest. It keeps the sign of 0 only in large sorted sets.
+    private static Reply WithOurScores(Reply theirs, Reply ours, bool isScan = false) =>
         theirs.Items.Length > 0 && theirs.Items.Length == ours.Items.Length
             ? theirs with { Items = [.. theirs.Items.Zip(ours.Items, (their, our) => WithOurScores(their, our, isScan))] }
-        : theirs.Text != ours.Text && (_isBefore72 || isScan || theirs.Text is "-0" or "0" or { Length: > 16 })
+        : theirs.Text != ours.Text && (isScan || theirs.Text is "-0" or "0" or { Length: > 16 })
             && theirs.Kind is '$' or ',' && double.TryParse(theirs.Text, CultureInfo.InvariantCulture, out var score)
             && double.TryParse(ours.Text, CultureInfo.InvariantCulture, out var same) && score == same
             ? theirs.With(ours.Text)
@@ -152,6 +154,42 @@ internal sealed class SideBySide : IDisposable
         var theirs = Theirs(["SPOP", "popped", .. words[2..]]);
         Theirs("DEL", "popped");
         return theirs;
+    }
+
+    // Unlike Redis 7.4 and Flotilla, Redis 8.8 lets no group of a stream have read more entries than were added.
+    private bool MayCapEntriesRead(string[] words)
+    {
+        var at = Array.FindIndex(words, static word => word is "ENTRIESREAD" or "ENTRIESADDED");
+        if (at < 0 || !long.TryParse(words.ElementAtOrDefault(at + 1), CultureInfo.InvariantCulture, out var count))
+        {
+            return false;
+        }
+
+        var info = Theirs("XINFO", "STREAM", words[0] == "XGROUP" ? words[2] : words[1]).Items;
+        var added = info.Chunk(2).FirstOrDefault(static field => field[0].Text == "entries-added")?[1].Text ?? "0";
+        var excess = count.CompareTo(long.Parse(added, CultureInfo.InvariantCulture));
+        return words[at] == "ENTRIESREAD" ? excess > 0 : excess < 0;
+    }
+
+    // Unlike Redis 7.4 and Flotilla, Redis 8.8 does not read an empty element as 0.
+    private bool SortsEmptyNumber(string[] words) => words is ["SORT" or "SORT_RO", var key, ..]
+        && !words.Contains("ALPHA", StringComparer.OrdinalIgnoreCase)
+        && Theirs("SORT_RO", key, "BY", "nosort").Leaves.Any(static element => element.Text.Length == 0);
+
+    // The command has given some fields a TTL of one millisecond. Our replicas remove them unread, whereas Redis needs a read.
+    private void LetFieldsExpire(string[] words)
+    {
+        Replicas.NowMs++;
+        Replicas.Apply();
+        var expiredAtMs = TheirTimeMs() + 2;
+        SpinWait.SpinUntil(() => TheirTimeMs() >= expiredAtMs);
+        Array.ForEach(words[2..], word => Theirs("HEXISTS", words[1], word));
+    }
+
+    private long TheirTimeMs()
+    {
+        var time = Array.ConvertAll(Theirs("TIME").Items, static part => long.Parse(part.Text, CultureInfo.InvariantCulture));
+        return (time[0] * 1000) + (time[1] / 1000);
     }
 
     private Reply InTransaction(string[] words)

@@ -115,7 +115,7 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
         do
         {
             (cursor, var keys) = await RedisSource.ScanPageAsync(link, cursor, source.Match, pageKeys);
-            await foreach (var group in reader.ReadAsync(link, keys, skipsLargeHashes: true))
+            await foreach (var group in reader.ReadAsync(link, keys))
             {
                 yield return group;
             }

@@ -1,78 +1,59 @@
 using Flotilla.Backup.Rebuild;
 using Flotilla.Redis;
-using Flotilla.Server.Requests;
 
 namespace Flotilla.Cli.FromRedis;
 
+/// <summary>What is known about the TTLs of a hash's fields before the hash is read page by page.</summary>
+internal enum FieldTtls
+{
+    /// <summary>No field has a TTL, or the key is no hash.</summary>
+    None,
+
+    /// <summary>The hash is small, and a field has a TTL.</summary>
+    Found,
+
+    /// <summary>The hash is large, and its server supports TTLs for fields.</summary>
+    Possible,
+}
+
 /// <summary>
-/// Finds the hashes that have a field with its own TTL. They are not copied, because Flotilla would keep such a field for ever, even if it
-/// is a token or a session.
+/// Finds the hashes whose fields may have TTLs. A put can't store those, so such a hash is copied as a collection, whatever its size.
 /// </summary>
 internal static class FieldExpiry
 {
-    private const string Refusal = "hash with fields that expire";
-
-    /// <summary>Returns the same keys, with a refusal for each such hash.</summary>
+    /// <summary>Returns the same keys, with <see cref="SourceKey.FieldTtls"/> set.</summary>
     /// <param name="link">The server that has the keys.</param>
     /// <param name="keys">Keys of any type.</param>
-    /// <param name="skipsLargeHashes">Whether to leave the hashes unexamined that would have to be read page by page.</param>
     /// <exception cref="CopyException">The server has such hashes, but does not say which.</exception>
-    public static async Task<List<SourceKey>> RefuseAsync(RedisLink link, List<SourceKey> keys, bool skipsLargeHashes)
+    public static async Task<List<SourceKey>> MarkAsync(RedisLink link, List<SourceKey> keys)
     {
         var hashes = keys.FindAll(static key => key is { Type: RecordType.Hash, Refusal: null });
-        var small = hashes.Where(static hash => !hash.IsCollection)
-            .Select(static hash => new Fields(hash, [.. HashValue.Read(hash.Value)!.Fields.Select(static field => field.Name)]));
-        var refused = await FindAsync(link, [.. small]) ?? [];
-        foreach (var large in hashes.Where(hash => hash.IsCollection && !skipsLargeHashes))
-        {
-            refused.AddRange(await FindInPagesAsync(link, large));
-        }
-
-        var isRefused = refused.ToHashSet();
-        return keys.ConvertAll(key => isRefused.Contains(key) ? key with { Value = [], Refusal = Refusal } : key);
-    }
-
-    // Returns the hashes in which one of the named fields has a TTL; null if no field can have one, because the server lacks HPTTL.
-    private static async Task<List<SourceKey>?> FindAsync(RedisLink link, List<Fields> hashes)
-    {
         if (hashes.Count == 0)
         {
-            return [];
+            return keys;
         }
 
-        var timesToLive = await link.CallOptionalAsync("HPTTL", hashes.Select(static byte[][] (fields) =>
-        [
-            fields.Hash.Key, .. RedisLink.Command($"FIELDS {fields.Names.Length}"), .. fields.Names.Select(static name => name.ToArray()),
-        ]));
-        if (timesToLive is null
-            && (await Keyspace.ReadAsync(link))?.Find(line => line.Database == link.Database) is { HasExpiringFields: true })
+        if (await link.CallOptionalAsync("HPTTL", hashes.Select(ArgumentsOf)) is not { } timesToLive)
         {
-            throw new CopyException(
-                $"Redis at {link.Address} has hashes with fields that expire, but refuses HPTTL, which finds them. Allow that command");
+            return (await Keyspace.ReadAsync(link))?.Find(line => line.Database == link.Database) is not { HasExpiringFields: true }
+                ? keys
+                : throw new CopyException(
+                    $"Redis at {link.Address} has hashes with fields that expire, but refuses HPTTL, which finds them. Allow that command");
         }
 
-        // Each reply has a number for each field, which is negative if the field has no expiry.
-        return timesToLive?.Zip(hashes)
-            .Where(static pair => pair.First.Items.Any(static ms => ms.Integer >= 0))
-            .Select(static pair => pair.Second.Hash)
-            .ToList();
+        // Each reply has a number for each field, which is -1 if the field has no TTL. A field that is gone may just have expired.
+        var marked = hashes.Zip(timesToLive)
+            .Where(static pair => pair.First.IsCollection || pair.Second.Items.Any(static ms => ms.Integer != -1))
+            .Select(static pair => pair.First)
+            .ToHashSet();
+        return keys.ConvertAll(key =>
+            marked.Contains(key) ? key with { Value = [], FieldTtls = key.IsCollection ? FieldTtls.Possible : FieldTtls.Found } : key);
     }
 
-    private static async Task<List<SourceKey>> FindInPagesAsync(RedisLink link, SourceKey hash)
+    // The fields of a large hash are not known yet. Any name then shows whether the server knows the command.
+    private static byte[][] ArgumentsOf(SourceKey hash)
     {
-        var pages = new CollectionSource(
-            RecordType.Hash, hash.Key, async command => (await link.CallAsync([[.. command.Select(static word => word.ToArray())]]))[0]);
-        await foreach (var names in pages.ElementsAsync().Select(static field => field[0]).Chunk(ElementPage.MaxCount))
-        {
-            var found = await FindAsync(link, [new Fields(hash, names)]);
-            if (found is not [])
-            {
-                return found ?? [];
-            }
-        }
-
-        return [];
+        byte[][] names = hash.IsCollection ? [[]] : [.. HashValue.Read(hash.Value)!.Fields.Select(static field => field.Name.ToArray())];
+        return [hash.Key, .. RedisLink.Command($"FIELDS {names.Length}"), .. names];
     }
-
-    private sealed record Fields(SourceKey Hash, ReadOnlyMemory<byte>[] Names);
 }

@@ -23,7 +23,9 @@ internal sealed record Mismatch(byte[] Key, string Reason, bool IsRefusal = fals
 /// <param name="toleranceMs">By how much the expiry times may differ.</param>
 internal sealed class KeyComparison(RedisSource source, KeyReader reader, FlotillaClient client, CopyRetries retries, long toleranceMs)
 {
-    private const string OtherValue = "other value";
+    /// <summary>The reason for a record whose content differs.</summary>
+    public const string OtherValue = "other value";
+
     private const int SmallCollectionBytes = 16 << 10;
 
     /// <summary>The digest of a collection on either side, and the length of its longest string.</summary>
@@ -75,18 +77,26 @@ internal sealed class KeyComparison(RedisSource source, KeyReader reader, Flotil
         // A collection that expires between two reads would seem to have lost its elements.
         foreach (var (key, record) in paged.Where(pair => !ExpiresSoon(pair.Key.ExpiresAtMs)))
         {
+            // Fields may expire at any time, which changes the length of their hash, and may remove the hash.
+            if (key.FieldTtls != FieldTtls.None && record.Outcome == CallOutcome.NotFound)
+            {
+                small[key] = record;
+                continue;
+            }
+
             if (DifferenceOf(key, record, isSame: true, reportsExpired: false) is { } difference)
             {
                 mismatches.Add(new Mismatch(key.Key, difference));
                 continue;
             }
 
-            var (length, bytes) = SizeOf(record);
-            if (lengths.GetValueOrDefault(key, length) != length)
+            var (length, _) = SizeOf(record);
+            var mayLoseFields = key.FieldTtls == FieldTtls.Found || HasExpiringFields(record);
+            if (!mayLoseFields && lengths.GetValueOrDefault(key, length) != length)
             {
                 mismatches.Add(new Mismatch(key.Key, OtherValue));
             }
-            else if (bytes <= SmallCollectionBytes)
+            else if (IsSmall(record))
             {
                 small[key] = record;
             }
@@ -114,6 +124,11 @@ internal sealed class KeyComparison(RedisSource source, KeyReader reader, Flotil
 
     // The names of Flotilla's other forms of a hash begin with "hash-".
     private static RecordType TypeOf(BatchResult record) => KeyReader.TypeOf(record.Type?.Split('-')[0]);
+
+    private static bool IsSmall(BatchResult record) => SizeOf(record).Bytes <= SmallCollectionBytes;
+
+    private static bool HasExpiringFields(BatchResult record) =>
+        record.Type is ShownValue.LargeHash && record.Value.Span.IndexOf("\"expiringFields\""u8) >= 0;
 
     // The value of a collection's record is a summary. A hash that is large for Redis may still be a single value in Flotilla.
     private static (long Length, long Bytes) SizeOf(BatchResult record)
@@ -168,11 +183,14 @@ internal sealed class KeyComparison(RedisSource source, KeyReader reader, Flotil
             var record = paged[key];
             var name = source.RecordKeyOf(master.Database, key.Key);
             var (digest, longestBytes) = await DigestOfAsync(inRedis);
-            var inFlotilla = new ClusterCollections(client.SendRedisAsync, retries.NewBudget("read")).Open(key.Type, name, stop);
+            var inFlotilla = new ClusterCollections(client.SendRedisAsync, retries.NewBudget("read")).Open(key.Type, name, stop)
+                with { FieldClock = HasExpiringFields(record) ? retries.Time : null };
 
             // A digest of 0 means that the key has no elements in Redis any more, so nothing is left to compare.
             var isSame = TypeOf(record) == key.Type ? await HasSameElementsAsync(inFlotilla, inRedis, digest, retries) : digest == 0;
-            if (isSame)
+            var fields = new FieldComparison(ExpiresSoon, toleranceMs);
+            var fieldDifference = key.Type == RecordType.Hash ? await fields.DifferenceAsync(inRedis, inFlotilla) : null;
+            if (isSame && fieldDifference is null)
             {
                 return;
             }
@@ -185,7 +203,7 @@ internal sealed class KeyComparison(RedisSource source, KeyReader reader, Flotil
 
             if (DifferenceOf(key, record, isSame: false, reportsExpired) is { } difference)
             {
-                mismatches.Enqueue(new Mismatch(key.Key, difference));
+                mismatches.Enqueue(new Mismatch(key.Key, difference == OtherValue ? fieldDifference ?? difference : difference));
             }
         }
     }

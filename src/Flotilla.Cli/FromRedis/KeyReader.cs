@@ -15,6 +15,9 @@ internal sealed record SourceKey(byte[] Key, byte[] Value, long ExpiresAtMs = 0,
 {
     /// <summary>Whether the key is a collection, whose elements must still be read.</summary>
     public bool IsCollection => Refusal is null && Type != RecordType.String && Value.Length == 0;
+
+    /// <summary>Whether the fields of a hash must be read with their TTLs.</summary>
+    public FieldTtls FieldTtls { get; init; }
 }
 
 /// <summary>
@@ -95,14 +98,13 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
     /// <summary>Reads keys. Leaves out those that are deleted or change their type meanwhile.</summary>
     /// <param name="link">The server that has the keys.</param>
     /// <param name="keys">The keys.</param>
-    /// <param name="skipsLargeHashes">Whether to save the time for finding out if a large hash must be refused.</param>
-    public async IAsyncEnumerable<List<SourceKey>> ReadAsync(RedisLink link, byte[][] keys, bool skipsLargeHashes = false)
+    public async IAsyncEnumerable<List<SourceKey>> ReadAsync(RedisLink link, byte[][] keys)
     {
         var facts = await MeasureAsync(link, keys);
         var groups = GroupsUpTo(facts, BytesToFetch, GroupBytes);
         foreach (var group in groups)
         {
-            yield return await FieldExpiry.RefuseAsync(link, await FetchAsync(link, group), skipsLargeHashes);
+            yield return await FieldExpiry.MarkAsync(link, await FetchAsync(link, group));
         }
     }
 

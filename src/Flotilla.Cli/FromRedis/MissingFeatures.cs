@@ -9,10 +9,10 @@ internal static class MissingFeatures
 {
     private const int MaxCommands = 30;
 
-    // Replicas, operators and monitoring tools send these commands, but applications do not. This command itself sends HPTTL.
+    // Replicas, operators and monitoring tools send these commands, but applications do not.
     private static readonly HashSet<string> Administration = new(StringComparer.Ordinal)
     {
-        "bgrewriteaof", "bgsave", "clusterscan", "commandlog", "debug", "failover", "function|list", "function|stats", "hotkeys", "hpttl",
+        "bgrewriteaof", "bgsave", "clusterscan", "commandlog", "debug", "failover", "function|list", "function|stats", "hotkeys",
         "lastsave", "latency", "lolwut", "migrate", "module", "monitor", "pfdebug", "pfselftest", "psync", "replconf", "replicaof",
         "restore-asking", "save", "shutdown", "slaveof", "sync", "trimslots",
     };

@@ -20,13 +20,16 @@ internal static class SharedLink
         try
         {
             var options = new ParallelOptions { MaxDegreeOfParallelism = ClusterCollections.AtOnce, CancellationToken = stop };
-            await Parallel.ForEachAsync(keys, options, (key, cancel) => work(key, new(key.Type, key.Key, CallAsync), cancel));
+            await Parallel.ForEachAsync(keys, options, (key, cancel) => work(key, SourceOf(key), cancel));
         }
         finally
         {
             waiting.Writer.Complete();
             await sending;
         }
+
+        CollectionSource SourceOf(SourceKey key) =>
+            new(key.Type, key.Key, CallAsync) { FieldClock = key.FieldTtls == FieldTtls.None ? null : link.Time };
 
         Task<RespReply> CallAsync(ReadOnlyMemory<byte>[] command)
         {

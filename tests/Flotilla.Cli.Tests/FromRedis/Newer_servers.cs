@@ -62,21 +62,6 @@ public sealed class Newer_servers : CopyTest
         Assert.Equal(loss, report.NotCopied.SingleOrDefault()?.Reason);
     }
 
-    [Fact]
-    public async Task A_hash_whose_field_gets_a_TTL_is_deleted_so_that_the_field_does_not_live_for_ever()
-    {
-        await Redis.DoAsync("HSET user name ann");
-        await using var relay = new Relay(Redis)
-        {
-            Rewrite = Relay.Answering(("HPTTL user FIELDS 1 name", "return {-1}"), ("HPTTL user FIELDS 2 name token", "return {-1, 900}")),
-        };
-        await using var follow = new FollowRun(Env, relay.Url, "--quiet-period", "1ms");
-        await follow.SaysAsync("caught up");
-        await Redis.DoAsync("HSET user token 1");
-        Assert.Equal(["hash with fields that expire: 1 user"], Lines((await follow.FinishAsync(8)).NotCopied));
-        Assert.Equal(3, (await FlotillaAsync("get user")).Exit);
-    }
-
     [Theory]
     [InlineData("subexpiry"), InlineData("keys_with_volatile_items")]
     public async Task No_hash_is_copied_if_Redis_hides_which_fields_expire(string counter)

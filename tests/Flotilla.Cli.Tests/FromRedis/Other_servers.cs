@@ -59,12 +59,12 @@ public sealed class Other_servers : CopyTest
         {
             Rewrite = static commands => commands
                 .Replace("*1\r\n$4\r\nINFO\r\n", "*2\r\n$4\r\nINFO\r\n$6\r\nserver\r\n", StringComparison.Ordinal)
-                .Replace("*5\r\n$5\r\nHPTTL\r\n$7", "*7\r\n$4\r\nEVAL\r\n$11\r\nreturn {99}\r\n$1\r\n1\r\n$7", StringComparison.Ordinal)
+                .Replace("*5\r\n$5\r\nHPTTL\r\n$7", "*7\r\n$4\r\nEVAL\r\n$12\r\nreturn {9e9}\r\n$1\r\n1\r\n$7", StringComparison.Ordinal)
                 .Replace("*5\r\n$5\r\nHPTTL\r\n$4", "*7\r\n$4\r\nEVAL\r\n$11\r\nreturn {-1}\r\n$1\r\n1\r\n$4", StringComparison.Ordinal),
         };
-        var report = ReportOf(await CopyAsync(8, garnet.Url, "--force", "--delete-extra"));
-        Assert.Equal(["hash with fields that expire: 1 session"], Lines(report.NotCopied));
-        Assert.Equal((3, 0), ((await FlotillaAsync("get session")).Exit, (await FlotillaAsync("get user")).Exit));
+        await CopyAsync(0, garnet.Url, "--force", "--delete-extra");
+        Assert.Contains("\"expiringFields\":1", (await FlotillaAsync("get session")).Out, StringComparison.Ordinal);
+        Assert.Contains("ann", (await FlotillaAsync("get user")).Out, StringComparison.Ordinal);
         Assert.Equal("1\n", (await FlotillaAsync("get {redis:2}other")).Out);
     }
 

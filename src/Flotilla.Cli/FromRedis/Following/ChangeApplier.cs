@@ -64,8 +64,9 @@ internal sealed class ChangeApplier
 
     private static async Task<List<SourceKey>> FindLargeAsync(RedisLink master, List<SourceKey> keys)
     {
-        // A hash is a collection only if it is too large for one value.
-        var collections = keys.Where(static key => key.IsCollection).ToLookup(static key => key.Type == RecordType.Hash);
+        // Unless TTLs were found in it, a hash is a collection only if it is too large for one value.
+        var collections = keys.Where(static key => key.IsCollection)
+            .ToLookup(static key => key is { Type: RecordType.Hash, FieldTtls: not FieldTtls.Found });
         var lengths = await KeyReader.LengthsAsync(master, collections[false]);
         return [.. collections[true], .. lengths.Where(static pair => pair.Value > MaxOrdinaryElements).Select(static pair => pair.Key)];
     }
@@ -113,7 +114,7 @@ internal sealed class ChangeApplier
         await NoteInvalidKeysAsync(master, [.. byValidity[false]]);
         byte[][] valid = [.. byValidity[true]];
         var obsolete = valid.Select(Encoding.Latin1.GetString).ToHashSet(StringComparer.Ordinal);
-        await foreach (var group in _reader.ReadAsync(master, valid, skipsLargeHashes: _queue == KeyQueue.Ordinary))
+        await foreach (var group in _reader.ReadAsync(master, valid))
         {
             obsolete.ExceptWith(group.Where(static key => key.Refusal is null).Select(static key => Encoding.Latin1.GetString(key.Key)));
             var large = _queue == KeyQueue.Ordinary ? await FindLargeAsync(master, group) : [];

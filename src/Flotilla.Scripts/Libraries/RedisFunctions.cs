@@ -28,7 +28,7 @@ internal static class RedisFunctions
         { "debug", Many(static call => call.Return()) },
         { "LOG_DEBUG", 0 }, { "LOG_VERBOSE", 1 }, { "LOG_NOTICE", 2 }, { "LOG_WARNING", 3 },
         { "REPL_NONE", 0 }, { "REPL_AOF", 1 }, { "REPL_SLAVE", 2 }, { "REPL_REPLICA", 2 }, { "REPL_ALL", 3 },
-        { "REDIS_VERSION", "7.2.0" }, { "REDIS_VERSION_NUM", 0x070200 },
+        { "REDIS_VERSION", "7.4.0" }, { "REDIS_VERSION_NUM", 0x070400 },
     };
 
     private static ScriptError Error(string text) => ScriptError.With(Tables.With("err", $"ERR {text}"));

@@ -12,7 +12,7 @@ namespace Flotilla.Server.Redis.Commands;
 internal static class ServerCommands
 {
     /// <summary>The Redis version whose commands Flotilla implements, as far as it supports them.</summary>
-    public const string RedisVersion = "7.2.0";
+    public const string RedisVersion = "7.4.0";
 
     /// <summary>The maximum size of the patterns for names of settings or commands, because they are matched on the event loop.</summary>
     public const int MaxPatternBytes = 4096;

@@ -37,7 +37,8 @@ internal static class InitialComparers
     // Creates a new collection, because other objects may share the initial one.
     private static object? WithComparerOf(object? initial, object? restored)
     {
-        if (restored is null || initial?.GetType() is not { Namespace: "System.Collections.Generic" or "System.Collections.Concurrent" } type
+        if (restored is null
+            || initial?.GetType() is not { Namespace: "System.Collections.Generic" or "System.Collections.Concurrent" } type
             || type.GetProperty("Comparer") is not { } property)
         {
             return restored;

@@ -19,4 +19,7 @@ public sealed class RecoveryRunTests
 
     [Fact, Slow]
     public void A_session_moves_only_once_although_its_copy_has_come_back() => Assert.Null(WholeRun.Run(19_000_126).Failure);
+
+    [Fact, Slow]
+    public void Slot_epochs_do_not_follow_a_mode_epoch_that_is_ahead_of_the_clock() => Assert.Null(WholeRun.Run(19_000_183).Failure);
 }

@@ -20,6 +20,10 @@ public sealed partial class StateMachine
     /// <summary>The last renewal of versions here, or none.</summary>
     public Renewal Renewal { get; private set; }
 
+    // Leaderless modes can raise the mode epoch faster than the clock. Slot epochs follow the renewal, and must not get ahead of the clock,
+    // because a restore knows no other bound for them.
+    private uint EpochToExceed => Level >= FormatLevel.RenewedSlots ? 0 : Epochs.State.ModeEpoch;
+
     /// <summary>Keeps events for watchers: those restored from a checkpoint, and all from the next entry on.</summary>
     /// <param name="maxBytes">The most bytes to keep.</param>
     public void KeepEvents(long maxBytes)
@@ -37,7 +41,7 @@ public sealed partial class StateMachine
         if (configuration.Level >= FormatLevel.Renewal && Raft.Raft.RecoveredAtMs(LastTerm, entry.Term) is { } requestedMs)
         {
             var wallMs = Math.Max(Ownership.Time.ToWall(LogTimeMs), requestedMs);
-            var renewal = Renewal.Next(Epochs.State.ModeEpoch, above: 0, id: entry.Term.Value, wallMs);
+            var renewal = Renewal.Next(EpochToExceed, above: 0, id: entry.Term.Value, wallMs);
             if (configuration.Confirmed is { } confirmed)
             {
                 foreach (var pause in DoubtfulEntries.Rename(this, confirmed, renewal))
@@ -101,12 +105,11 @@ public sealed partial class StateMachine
 
     /// <summary>Begins the next renewal at the shard's present time. The caller raises the epochs of the slots.</summary>
     internal void BeginRenewal(uint above, ulong id, LogIndex index) =>
-        Begin(Renewal.Next(Epochs.State.ModeEpoch, above, id, Ownership.Time.ToWall(LogTimeMs)), index);
+        Begin(Renewal.Next(EpochToExceed, above, id, Ownership.Time.ToWall(LogTimeMs)), index);
 
     private void Begin(Renewal renewal, LogIndex index)
     {
-        Renewal = renewal;
-        RaiseModeEpoch();
+        Continue(renewal);
         Events = Events is { } events ? new EventLog(events.MaxBytes, index, renewal.EventsFrom) : null;
     }
 
@@ -117,15 +120,25 @@ public sealed partial class StateMachine
     {
         if (source.ModeEpoch > Renewal.ModeEpoch)
         {
-            var modeEpoch = Math.Max(source.ModeEpoch, Epochs.State.ModeEpoch + 1);
-            Renewal = new Renewal(modeEpoch, source.Id, Renewal.EventsFrom);
-            RaiseModeEpoch();
+            Continue(new Renewal(Math.Max(source.ModeEpoch, EpochToExceed + 1), source.Id, Renewal.EventsFrom));
         }
 
         if (Level >= FormatLevel.RenewedSlots)
         {
             Ownership.RaiseEpochs(arrived, Renewal.SlotEpoch);
         }
+    }
+
+    // The mode epoch rises with each renewal, even if it is already above the renewal's.
+    private void Continue(Renewal renewal)
+    {
+        Renewal = renewal;
+        if (!Epochs.State.IsRunning)
+        {
+            Epochs.Raise(Epochs.State.ModeEpoch + 1);
+        }
+
+        RaiseModeEpoch();
     }
 
     // A running leaderless period keeps its mode epoch. This method is called again when that period ends.

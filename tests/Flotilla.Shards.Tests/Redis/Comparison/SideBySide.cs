@@ -99,10 +99,13 @@ internal sealed class SideBySide : IDisposable
     private static Reply WithoutStoredCount(Reply reply) =>
         reply.Kind == '$' && reply.Text.StartsWith("HYLL", StringComparison.Ordinal) ? reply.With(reply.Text.Remove(8, 8)) : reply;
 
-    // Redis does not pop here, but removes the members that we have popped. It may report each expired field on its own.
+    // Redis does not pop here, but removes the members that we have popped. It may report each expired field on its own. It reports the
+    // expiry of a hash's last field only if its background cycle finds that field before a read does.
     private static string Comparable(string[] words, List<string> events) => string.Join(", ", events
         .Where(one => !one.EndsWith(" popped", StringComparison.Ordinal))
         .Where((one, at) => !one.Contains(":hexpired ", StringComparison.Ordinal) || at == events.IndexOf(one))
+        .Where(one => !one.Contains(":hexpired ", StringComparison.Ordinal)
+            || !events.Contains(one.Replace(":hexpired ", ":del ", StringComparison.Ordinal), StringComparer.Ordinal))
         .Select(one => words[0] == "SPOP" ? one.Replace(":srem ", ":spop ", StringComparison.Ordinal) : one));
 
     private static int WidthOf(string[] words) => words[0] is "HGETALL" or "HSCAN" or "ZSCAN" ? 2 : 1;

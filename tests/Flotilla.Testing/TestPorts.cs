@@ -10,6 +10,7 @@ namespace Flotilla.Testing;
 public static class TestPorts
 {
     private const int MaxAttempts = 100_000;
+    private const int LongestShortRun = 16;
 
     // A UDP socket with the same number reserves a port until this process exits.
     private static readonly List<Socket> Reserved = [];
@@ -17,11 +18,13 @@ public static class TestPorts
     /// <summary>The first of so many free ports in a row, on 127.0.0.1.</summary>
     public static int Next(int count = 1)
     {
+        // Long runs have a range of their own, because scattered single ports soon leave no gap for them.
+        var (lowest, end) = count > LongestShortRun ? (22_000, 30_000) : (10_000, 20_000);
         lock (Reserved)
         {
             for (var attempt = 0; attempt < MaxAttempts; attempt++)
             {
-                var first = Random.Shared.Next(10_000, 20_000 - count);
+                var first = Random.Shared.Next(lowest, end - count);
                 var reservedBefore = Reserved.Count;
                 if (Enumerable.Range(first, count).All(TryReserve))
                 {

@@ -218,6 +218,7 @@ public abstract class HybridCacheContract : Contract<HybridCache>
     {
         var before = DateTimeOffset.UtcNow;
         await Process().GetOrCreateAsync("a", MakeAsync, new() { Expiration = Hour, LocalSize = 7 });
+        await IsStoredAsync("a");
         Assert.InRange(await ExpiryAsync("a") - (2 * Hour), before.AddSeconds(-2), DateTimeOffset.UtcNow.AddSeconds(2));
 
         static ValueTask<int> MakeAsync(HybridCacheEntryContext context, CancellationToken cancel)
@@ -238,6 +239,7 @@ public abstract class HybridCacheContract : Contract<HybridCache>
     {
         var cache = Process();
         await cache.GetOrCreateAsync("a", MakeAsync, new() { Flags = given });
+        await (stored == 1 ? IsStoredAsync("a") : Task.CompletedTask);
         Assert.Equal((local, stored), (await ReadAsync<int>(cache, "a", DisableDistributedCache), await ReadAsync<int>(Process(), "a")));
 
         ValueTask<int> MakeAsync(HybridCacheEntryContext context, CancellationToken cancel)
@@ -322,6 +324,13 @@ public abstract class HybridCacheContract : Contract<HybridCache>
 
     private static ValueTask<T> ReadAsync<T>(HybridCache cache, string key, HybridCacheEntryFlags flags = None) =>
         cache.GetOrCreateAsync<T>(key, static _ => throw new InvalidOperationException(), new() { Flags = flags | DisableUnderlyingData });
+
+    // Microsoft's cache returns the value of a factory first, and stores it in the background.
+    private Task IsStoredAsync(string key)
+    {
+        var other = Process();
+        return Eventually.IsTrueAsync(async () => await ReadAsync<int>(other, key) == 1, "the value is stored");
+    }
 
     public sealed class Ours(SharedCluster shared) : HybridCacheContract
     {

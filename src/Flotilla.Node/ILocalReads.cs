@@ -8,7 +8,7 @@ namespace Flotilla.Node;
 /// A fast path for one client's pipelined Redis commands, if all of them only read. The commands are collected in one
 /// <see cref="RedisRead"/> for each local replica. Instances are reused, so a read needs no gateway call and allocates nothing.
 /// <para>A command that gets no reply here must be repeated as a normal call. In each slot, the answered commands come before the
-/// unanswered ones, so the order is kept. Only one task may use an instance.</para>
+/// unanswered ones. If the order is kept across shards, that holds for the whole pipeline. Only one task may use an instance.</para>
 /// </summary>
 public interface ILocalReads
 {
@@ -22,9 +22,13 @@ public interface ILocalReads
 
     /// <summary>Runs the commands. Await it once; the result is always true.</summary>
     /// <param name="head">The settings common to all commands. Its size limit is meant per reply, on average, and not in total.</param>
-    ValueTask<bool> RunAsync(BatchHead head);
+    /// <param name="keepsOrder">Whether commands for different shards must take effect in their order.</param>
+    ValueTask<bool> RunAsync(BatchHead head, bool keepsOrder);
 
-    /// <summary>Takes the next reply of a replica, and how many records its command has found. False if there is none.</summary>
+    /// <summary>
+    /// Takes the next reply of a replica, and how many records its command has found. False if there is none. Call it for each command, in
+    /// their order.
+    /// </summary>
     bool TryTakeReply(int number, out ReadOnlyMemory<byte> reply, out int found);
 
     /// <summary>Releases this instance after it has run. Its replies become invalid.</summary>

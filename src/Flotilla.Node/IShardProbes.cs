@@ -1,5 +1,6 @@
 using Flotilla.Machines.Sockets;
 using Flotilla.Raft;
+using Flotilla.Shards.Requests.Batches;
 using Flotilla.Shards.State.Records;
 using Flotilla.Topology;
 
@@ -25,6 +26,12 @@ public interface IShardProbes
 
     /// <summary>Begins reads at the local replicas; null while a shard does not answer. The caller must check permissions.</summary>
     ILocalReads? BeginReads();
+
+    /// <summary>The latest start that this node knows for reads at a slot's shard.</summary>
+    ReadStart StartOfReads(Slot slot);
+
+    /// <summary>Remembers a start that a shard has reported, for the case that this node has no replica of the shard.</summary>
+    void NoteStartOfReads(ReadStart start);
 
     /// <summary>A shard's records outside Redis databases, and those with an expiry; null if no replica here votes.</summary>
     (long Keys, long Expiring, IReadOnlyList<DatabaseSize> Databases)? CountKeys(ShardId shard);

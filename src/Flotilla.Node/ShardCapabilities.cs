@@ -1,4 +1,5 @@
 using Flotilla.Primitives;
+using Flotilla.Topology;
 
 namespace Flotilla.Node;
 
@@ -19,6 +20,9 @@ public readonly record struct ShardCapabilities(int Level, ShardReplication Repl
 {
     /// <summary>The capabilities to assume when nothing is known about the shards: those of the oldest format level.</summary>
     public static ShardCapabilities Minimal => new(FormatLevel.Oldest, ShardReplication.Log);
+
+    /// <summary>The shard; the default value if it is not known.</summary>
+    public ShardId Shard { get; init; }
 
     /// <summary>True if the shard executes several pipelined Redis commands as one request.</summary>
     public bool AcceptsSubBatches => LogSupports(FormatLevel.RedisDatabases);

@@ -191,6 +191,12 @@ public static class FormatLevel
     /// <summary>From this level on, BITCOUNT and BITPOS reject an invalid range even if the key is missing.</summary>
     public const int CheckedBitRanges = 11;
 
+    /// <summary>From this level on, one request can carry the pipelined Redis commands of several slots, in their order.</summary>
+    public const int OrderedPipelines = 11;
+
+    /// <summary>From this level on, <c>WATCH</c> notices that a missing key of the sharded database was created and deleted.</summary>
+    public const int WatchedMissingKeys = 11;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
     public const int Newest = 11;
 

@@ -63,7 +63,7 @@ public sealed class RecordsOnDiskTests
         using var redis = await RedisConnection.OpenAsync(node.Options.Resp!.Value);
         string[] keys = [.. Enumerable.Range(0, 80).Select(static key => $"{{k}}{key}")];
         Assert.Matches("^-OOM the records that this batch names have more than 4 MiB", await redis.CallAsync(["DEL", .. keys]));
-        Assert.Matches("^-OOM too many long values", await redis.CallAsync(["MGET", "other", .. keys]));
+        Assert.Matches("^-OOM the records that this batch names", await redis.CallAsync(["MGET", "other", .. keys]));
         Assert.Equal(":20", await redis.CallAsync(["DEL", .. keys[..20]]));
     }
 

@@ -72,6 +72,19 @@ internal sealed class RespConnection : IDisposable
         return Replies.Errors == 0 ? line : throw new IOException($"{command.Split(' ')[0]}: {Replies.FirstError}");
     }
 
+    /// <summary>Sends a command whose reply is a bulk string in ASCII, and returns it. The connection is unusable afterwards.</summary>
+    public string CallForText(string command)
+    {
+        var request = new ArrayBufferWriter<byte>();
+        new RespTemplate(command).Write(request);
+        _stream.Write(request.WrittenSpan);
+        using var reader = new StreamReader(_stream, Encoding.ASCII, leaveOpen: true);
+        var header = reader.ReadLine() ?? "";
+        var text = header is ['$', .. var length] ? new char[int.Parse(length)] : throw new IOException($"{command}: {header}");
+        _ = reader.ReadBlock(text);
+        return new string(text);
+    }
+
     public void Dispose()
     {
         _stream.Dispose();

@@ -15,6 +15,9 @@ internal sealed record Commands(string Template, int Clients, int Pipeline = 1)
     /// <summary>The databases that the clients select in turn; empty for database 0.</summary>
     public int[] Databases { get; init; } = [];
 
+    /// <summary>For <see cref="Route.ClusterPort"/>: the number of records, among which <c>&lt;i&gt;</c> is then drawn at random.</summary>
+    public int Records { get; init; }
+
     /// <summary>The number of commands after which the load stops.</summary>
     public long Count { get; init; } = long.MaxValue;
 
@@ -49,9 +52,12 @@ internal sealed class RespLoad : ILoad
         _commands = commands;
         _template = new RespTemplate(commands.Template);
         _waitsForReplica = cluster is RedisCluster && !commands.Template.StartsWith("GET ", StringComparison.Ordinal);
+        var masters = commands.Route == Route.ClusterPort ? ClusterPortKeys.Of((NodeCluster)cluster, commands.Records) : null;
         for (var i = 0; i < commands.Clients; i++)
         {
-            _clients.Add(new Client(cluster.Connect(servers[i % servers.Length])));
+            _clients.Add(masters?[i % masters.Length] is var (master, numbers)
+                ? new Client(((NodeCluster)cluster).Connect(master.RespCluster)) { Numbers = numbers }
+                : new Client(cluster.Connect(servers[i % servers.Length])));
             _epoll.Add(_clients[i].Connection.Handle, i);
             if (commands.Databases.Length > 0)
             {
@@ -133,7 +139,8 @@ internal sealed class RespLoad : ILoad
         _request.ResetWrittenCount();
         for (var i = 0; i < client.Commands; i++)
         {
-            _template.Write(_request, _commands.NumberAt(_sent++));
+            _template.Write(_request, client.Numbers is { } own ? own[Random.Shared.Next(own.Length)] : _commands.NumberAt(_sent));
+            _sent++;
         }
 
         if (_waitsForReplica)
@@ -162,6 +169,9 @@ internal sealed class RespLoad : ILoad
     private sealed class Client(RespConnection connection)
     {
         public RespConnection Connection => connection;
+
+        /// <summary>The numbers of the records that the client's node is the master of; null if the node serves all keys.</summary>
+        public int[]? Numbers { get; init; }
 
         public long SentAt { get; set; }
 

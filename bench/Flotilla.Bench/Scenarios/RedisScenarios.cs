@@ -24,6 +24,8 @@ internal static class RedisScenarios
         OnRecords("set-pipeline-any", "pipelines of SET at all nodes", Set, Route.AnyNode).With(Size.Pipeline, 16),
         OnRecords("get-any", "GET at all nodes", Get, Route.AnyNode),
         OnRecords("get-pipeline-any", "pipelines of GET at all nodes", Get, Route.AnyNode).With(Size.Pipeline, 16),
+        OnClusterPort("set-pipeline-cluster", "pipelines of SET on the cluster port", static trial => $"SET key:<i> {trial.Value}"),
+        OnClusterPort("get-pipeline-cluster", "pipelines of GET on the cluster port", static _ => "GET key:<i>"),
         OnRecords("tls-set", "SET without and with TLS and access control", Set) with { Setup = Setup.WithAndWithoutTls, Peers = [] },
         OnRecords("tls-get", "GET without and with TLS and access control", Get) with { Setup = Setup.WithAndWithoutTls, Peers = [] },
         OnRecords("cold-puts", "SET of records that are mostly outside the cache", Set) with
@@ -83,6 +85,9 @@ internal static class RedisScenarios
             Prepare = static trial => trial.FillAsync(),
         };
 
+    private static Scenario OnClusterPort(string name, string summary, Func<Trial, string> command) =>
+        OnRecords(name, summary, command, Route.ClusterPort).With(Size.Pipeline, 16);
+
     private static Scenario Repeat(string name, string summary, Func<Trial, string> command, Route route = Route.Leader)
     {
         return new Scenario(name, summary, RoundAsync)
@@ -91,7 +96,11 @@ internal static class RedisScenarios
             Peers = route == Route.Leader ? [Peers.Redis, Peers.Garnet] : [],
         };
 
-        async Task RoundAsync(Trial trial) =>
-            trial.Report("", await trial.MeasureAsync(new Commands(command(trial), trial.Clients, trial.Pipeline) { Route = route }));
+        async Task RoundAsync(Trial trial)
+        {
+            var records = route == Route.ClusterPort ? trial.Records : 0;
+            var commands = new Commands(command(trial), trial.Clients, trial.Pipeline) { Route = route, Records = records };
+            trial.Report("", await trial.MeasureAsync(commands));
+        }
     }
 }

@@ -10,6 +10,9 @@ internal enum Route
 {
     Leader,
     AnyNode,
+
+    /// <summary>The Redis Cluster port of each node that is the master of some keys.</summary>
+    ClusterPort,
 }
 
 /// <summary>The running servers of one target. Disposing it kills them, and removes their data.</summary>

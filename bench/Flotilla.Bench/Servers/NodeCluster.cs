@@ -84,9 +84,11 @@ internal sealed class NodeCluster(Workspace workspace, Build build, int nodes, N
         return Servers.MaxBy(server => shards.Count(shard => shard.Leader == server.Name))!;
     }
 
-    public override RespConnection Connect(Server server)
+    public override RespConnection Connect(Server server) => Connect(server.Resp);
+
+    public RespConnection Connect(Contracts.HostPort port)
     {
-        var connection = new RespConnection(server.Resp, _certificates?.Tls());
+        var connection = new RespConnection(port, _certificates?.Tls());
         if (_certificates is not null)
         {
             connection.Call($"AUTH {_certificates.Token}");
@@ -151,7 +153,8 @@ internal sealed class NodeCluster(Workspace workspace, Build build, int nodes, N
         server.Start(
         [
             .. bootstrap,
-            .. settings.Variables, build.Program, .. CommandOf(server).With(flags), "--resp", $"{server.Resp}", .. settings.Flags,
+            .. settings.Variables, build.Program, .. CommandOf(server).With(flags),
+            "--resp", $"{server.Resp}", "--resp-cluster", $"{server.RespCluster}", .. settings.Flags,
         ]);
     }
 

@@ -17,6 +17,8 @@ internal sealed class Server(string name, Workspace workspace)
 
     public HostPort Resp { get; } = workspace.NewAddress();
 
+    public HostPort RespCluster { get; } = workspace.NewAddress();
+
     public Child Process { get; private set; } = null!;
 
     public void Start(params string[] command)

@@ -106,7 +106,7 @@ internal sealed class Gateway : IGateway, IDisposable
                 await _runner.FinishAsync(call, step, sessionChanged);
             }
 
-            return call.Outcome.Result.Reason is Reason.Conflict
+            return MustReadInLog(in command, in call.Outcome)
                 ? await ReadInLogAsync(command, options, began)
                 : ToAnswer(in command, began, ResponseFor(in command, in call.Outcome, options), options);
         }
@@ -267,7 +267,7 @@ internal sealed class Gateway : IGateway, IDisposable
                 successfulWrites += RedisBatch.CountOf(in command, outcome.Result);
                 run.Answers[index] = ToAnswer(isRead: false, _cluster.Table.Of(slot), in outcome, run.Options);
             }
-            else if (outcome.Result.Reason is Reason.Conflict)
+            else if (MustReadInLog(in command, in outcome))
             {
                 locked.Add(index);
             }
@@ -293,6 +293,10 @@ internal sealed class Gateway : IGateway, IDisposable
         var outcome = await Coordinator.RunAsync(request, options, DeadlineOf(began, options));
         return ToAnswer(in request, began, ResponseFor(in request, in outcome, options), options);
     }
+
+    // The log takes no reads of several slots. Their pipeline sends the read that has met the lock again, alone.
+    private static bool MustReadInLog(in Command command, in Outcome outcome) =>
+        outcome.Result.Reason is Reason.Conflict && !RedisBatch.HasStart(in command);
 
     // Read-only Redis commands have met a lock. They are resubmitted as a write, so that they wait in the lock's queue.
     private async Task<Answer> ReadInLogAsync(Command read, CallOptions options, Instant began)

@@ -30,6 +30,8 @@ internal sealed class LocalReads : ILocalReads
     private int _shardsInUse; // The later entries of _shards are left from earlier uses of this instance.
     private int _unansweredShards;
     private int _retainedBytes;
+    private bool _checksOrder;
+    private ReadOrder _order;
 
     private LocalReads(Source source) => _source = source;
 
@@ -60,18 +62,31 @@ internal sealed class LocalReads : ILocalReads
     }
 
     /// <inheritdoc/>
-    public ValueTask<bool> RunAsync(BatchHead head)
+    public ValueTask<bool> RunAsync(BatchHead head, bool keepsOrder)
     {
+        // The starts of all shards must be known before the first shard begins.
         _began = NodeClock.Now;
+        _checksOrder = keepsOrder && _shardsInUse > 1;
+        _order = default;
+        for (var i = 0; i < _shardsInUse; i++)
+        {
+            var read = _shards[i];
+            var start = _checksOrder ? read.Route?.CaughtUp?.ReadStart : null;
+            if (_checksOrder && start is null)
+            {
+                return new(true); // The replies behind the first command of this shard would be useless.
+            }
+
+            // The caller's size limit is the average for one reply. A group's limit is for all its replies together.
+            read.Commands!.Head = head with { ReplyBytes = read.Commands.Count * head.ReplyBytes, Start = start };
+        }
+
         _unansweredShards = _shardsInUse;
         Interlocked.Increment(ref _source.Running);
         for (var i = 0; i < _shardsInUse; i++)
         {
             var read = _shards[i];
             read.Deadline = _began.PlusMs(_source.TimeoutMs);
-
-            // The caller's size limit is the average for one reply. A group's limit is for all its replies together.
-            read.Commands!.Head = head with { ReplyBytes = read.Commands.Count * head.ReplyBytes };
             var isTaken = read.Route?.CaughtUp is { } local
                 && (local.Loop.TryReadAtOnce(local, read) || local.Loop.TrySubmit(local, read) == Posted.Taken);
             if (!isTaken)
@@ -84,8 +99,13 @@ internal sealed class LocalReads : ILocalReads
     }
 
     /// <inheritdoc/>
-    public bool TryTakeReply(int number, out ReadOnlyMemory<byte> reply, out int found) =>
-        RedisBatch.TryTakeReply(ref _shards[number].Replies, out reply, out found);
+    public bool TryTakeReply(int number, out ReadOnlyMemory<byte> reply, out int found)
+    {
+        var read = _shards[number];
+        return _checksOrder
+            ? _order.TryTakeReply(number, ref read.Replies, ref read.Unchanged, out reply, out found)
+            : RedisBatch.TryTakeReply(ref read.Replies, out reply, out found);
+    }
 
     /// <inheritdoc/>
     public void Return()
@@ -136,6 +156,7 @@ internal sealed class LocalReads : ILocalReads
     private sealed class ShardRead(LocalReads owner) : Attempt(default)
     {
         public ReadOnlyMemory<byte> Replies;
+        public int Unchanged;
 
         public ShardRoute? Route { get; set; }
 
@@ -147,6 +168,7 @@ internal sealed class LocalReads : ILocalReads
             if (outcome.Code == ResultCode.Ok)
             {
                 Replies = outcome.Result.Value;
+                Unchanged = owner._checksOrder ? ReadStart.UnchangedIn(outcome.Result) : 0;
                 owner._source.Meter.Count(CallKind.Get, ResultCode.Ok, owner._began, Commands!.Answered);
             }
 

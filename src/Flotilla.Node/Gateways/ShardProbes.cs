@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using Flotilla.Calls;
 using Flotilla.Machines.Sockets;
 using Flotilla.Node.Cluster;
@@ -6,6 +7,7 @@ using Flotilla.Node.Replicas.Loops;
 using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
 using Flotilla.Shards.State.Records;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
@@ -24,6 +26,7 @@ internal sealed class ShardProbes : IShardProbes
 
     private readonly ClusterState _cluster;
     private readonly PeerTransport _transport;
+    private readonly ConcurrentDictionary<GroupId, LogIndex> _reportedStarts = new();
 
     // One for each event loop, so that a loop reuses objects that are in the CPU cache of its own core.
     private readonly LocalReads.Source[] _reads;
@@ -67,8 +70,16 @@ internal sealed class ShardProbes : IShardProbes
         }
 
         var usesRegisters = route.Facts is { IsOpen: true } or { Mode: ShardMode.Quorum or ShardMode.Async };
-        return new ShardCapabilities(route.Members.Level, usesRegisters ? ShardReplication.Registers : ShardReplication.Log);
+        return new(route.Members.Level, usesRegisters ? ShardReplication.Registers : ShardReplication.Log) { Shard = route.Shard };
     }
+
+    /// <inheritdoc/>
+    public ReadStart StartOfReads(Slot slot) => _cluster.Table.Of(slot) is { } route
+        ? route.CaughtUp?.ReadStart ?? new ReadStart(route.Group, _reportedStarts.GetValueOrDefault(route.Group))
+        : default;
+
+    /// <inheritdoc/>
+    public void NoteStartOfReads(ReadStart start) => _reportedStarts[start.Group] = start.Index;
 
     /// <inheritdoc/>
     public EventLoop? LoopOf(Slot slot) => _cluster.Table.Of(slot)?.Hosted?.Loop.EventLoop;

@@ -194,6 +194,12 @@ internal static class RequestRules
             return true;
         }
 
+        // Only a read may have a start. A large batch commits in pieces, which would not keep the order of a pipeline's writes.
+        if ((decoded.Head.Start is not null && !batch.IsRead) || (form == BatchForm.Pipeline && decoded.IsLarge))
+        {
+            return true;
+        }
+
         // A read bypasses the log, so it must have no command that needs the log.
         return batch.IsRead && (form != BatchForm.SubBatch || commands.Any(static call => call.Command.IsLogged));
     }
@@ -224,6 +230,11 @@ internal static class RequestRules
         {
             var longestKey = command.MayAdd ? options.MaxKeyBytes : ReplicaOptions.LongestKeyBytes;
             var keys = command.KeysAmong(arguments);
+            if (decoded.Head.Start is not null && keys.Count > 0)
+            {
+                slot = Slot.Of(arguments[keys[0]].Span); // Each of these reads has its own slot.
+            }
+
             for (var at = 0; at < arguments.Length; at++)
             {
                 var isKey = keys.Contains(at);

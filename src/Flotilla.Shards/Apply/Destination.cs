@@ -89,11 +89,11 @@ internal abstract class Destination
             entry.Budget.SpendOnChange(change.Key.Length, change.Bytes);
             if (spansSlots)
             {
-                entry.Machine.Writer.Write(in change, entry.Machine.InSlotOf(change.Key.Span, version), origin);
+                entry.Machine.Writer.Write(in change, entry.Machine.InSlotOf(change.Key.Span, change.VersionAt(in version)), origin);
             }
             else
             {
-                entry.Machine.Writer.Write(in change, in version, origin);
+                entry.Machine.Writer.Write(in change, change.VersionAt(in version), origin);
             }
         }
 
@@ -121,7 +121,7 @@ internal abstract class Destination
 
         public override void Commit(ChangeSet changes, Version version)
         {
-            Part = Part with { Changes = [.. changes.Take().Select(Part.Copy)], Events = [.. changes.Events] };
+            Part = Part with { Changes = [.. changes.Take().Select(static change => change.Copy())], Events = [.. changes.Events] };
             changes.Clear();
         }
     }

@@ -20,6 +20,7 @@ namespace Flotilla.Shards.Apply;
 /// <param name="sessionSpace">The bytes of replies that the batch's session can store.</param>
 internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Workspace records, Destination destination, int sessionSpace)
 {
+    private readonly Data.Version _firstVersion = records.Version;
     private int _next;
 
     // Set while the next command is the trace of a script.
@@ -52,6 +53,9 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
     public bool HasRunWhole => _next == batch.Commands.Count;
 
     private bool IsSubBatch => batch.Head.Form == BatchForm.SubBatch;
+
+    // A transaction whose commands each have a version and watch events of their own.
+    private bool IsPipeline => batch.Head.Form == BatchForm.Pipeline;
 
     // Whether a batch that exceeds a limit is refused. Below this format level it loses its later commands or its long replies instead.
     private bool RefusesAtLimit => records.Level >= FormatLevel.WholeTransactions;
@@ -124,7 +128,9 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
 
     private string? LimitOfBatch()
     {
-        if (entry.Changes.Bytes > records.Limits.BatchBytes)
+        // The journal of a pipeline keeps all values in memory, also those that a later command replaces.
+        var hasLongJournal = IsPipeline && records.WrittenBytes > RedisBatch.MaxBytes;
+        if (entry.Changes.Bytes > records.Limits.BatchBytes || hasLongJournal)
         {
             return ExceededLimit.WritesTooMuch(records.Limits);
         }
@@ -187,6 +193,11 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
             var (command, arguments) = batch.Commands[_next];
             IsFetching = records.Run(command, arguments, ReplySpace, endsAtOnce: CommitsEachCommandAtOnce) == RunOutcome.NotFetched;
             entry.WorkDone += records.LastWork;
+            if (IsPipeline)
+            {
+                entry.Changes.EndJournaledCommand();
+            }
+
             entry.Changes.ForgetUndo();
             _exceeded = records.Exceeded;
         }
@@ -224,7 +235,7 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
     private CommandResult? EndCommand()
     {
         entry.Budget.SpendOnReply(records.Reply.Length);
-        records.Reply.Keep(IsSubBatch ? records.Found : null);
+        records.Reply.Keep(IsSubBatch || IsPipeline ? records.Found : null);
         if (HasChanges)
         {
             BytesUpToLastChange = records.Reply.Kept.Length;
@@ -234,6 +245,11 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
         var endsEarly = IsSubBatch && (records.WrittenBytes > RedisBatch.MaxBytes || entry.Budget.IsSpent);
         _hasEnded = HasRunWhole || endsEarly;
         records.BeginCommand(_next);
+        if (IsPipeline && !_hasEnded)
+        {
+            records.Version = entry.TakeVersionAfter(records.Version);
+        }
+
         return _hasEnded || IsSubBatch ? Commit() : null;
     }
 
@@ -259,7 +275,8 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
         }
         else
         {
-            destination.Commit(entry.Changes, records.Version);
+            // In a pipeline, only the pages of collections get this version. It must not be above the version of their root.
+            destination.Commit(entry.Changes, IsPipeline ? _firstVersion : records.Version);
         }
 
         if (_hasEnded)

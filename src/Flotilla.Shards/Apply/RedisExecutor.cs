@@ -86,7 +86,7 @@ internal sealed class RedisExecutor(StateMachine machine, EntryContext entry)
 
             // For a key that was missing at its WATCH, `expected` is no version, but the moment of the WATCH. The key must still be
             // missing.
-            var required = MissingKeys.IsMoment(batch.Head, expected) ? Version.None : expected;
+            var required = WatchMoment.Is(batch.Head, expected) ? Version.None : expected;
             if (present != required)
             {
                 return new CommandResult(ResultCode.VersionMismatch, present, default);

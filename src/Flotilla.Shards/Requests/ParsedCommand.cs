@@ -119,7 +119,7 @@ public readonly record struct ParsedCommand
     {
         if (Redis is not null)
         {
-            return [Command.Key, .. Redis.Watched.Select(static item => item.Key), .. Redis.Keys().Select(static item => item.Key)];
+            return (ReadOnlyMemory<byte>[])[Command.Key, .. Redis.NamedKeys];
         }
 
         return Atomic is null ? [Command.Key] : [Command.Key, .. Atomic.Select(static item => item.Key)];

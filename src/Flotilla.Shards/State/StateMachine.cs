@@ -62,8 +62,7 @@ public sealed partial class StateMachine
         _store = new ChecksummedStore(store, checksum);
         Writer = new RecordWriter(this);
         Guards = new ScriptGuards(this);
-        MissingKeys = new MissingKeys(lastApplied);
-        RemovalMarks = new RemovalMarks(lastApplied);
+        History = new KeyHistory(ownership, lastApplied);
         Expiry = expiry;
         Ownership = ownership;
         Sessions = sessions;
@@ -154,11 +153,8 @@ public sealed partial class StateMachine
     /// <summary>When each slot last lost a record, for retries of register writes. Not part of the state.</summary>
     internal Removals Removals { get; }
 
-    /// <summary>When keys were last removed, for reads over several shards. Not part of the state.</summary>
-    internal RemovalMarks RemovalMarks { get; }
-
-    /// <summary>The keys of databases that were removed lately, for <c>WATCH</c>. Not part of the state.</summary>
-    internal MissingKeys MissingKeys { get; }
+    /// <summary>The recent writes and removals of keys. Not part of the state.</summary>
+    internal KeyHistory History { get; }
 
     /// <summary>Record versions at the end of the last register epoch; null if none has ended here. Not part of the state.</summary>
     internal LastEnd? LastEnd { get; private set; }
@@ -219,6 +215,7 @@ public sealed partial class StateMachine
     internal void EndEntry(in Entry entry)
     {
         _store.EndEntry(entry, LogTimeMs, counts: Level >= FormatLevel.Checksums);
+        History.RecentChanges.EndEntry(entry.Index);
         LastApplied = entry.Index;
         LastTerm = entry.Term;
         IsPaused = false;

@@ -74,7 +74,7 @@ public sealed class OneRedisTests
         [
             ("SET w 1,DEL w", false), ("DEL w,SET x 1,DEL x", true), ("MULTI,SET w 1,DEL w,EXEC", false), ("SET w 1 PX 5", false),
             ("SET w 1,RENAME w x", false), ("SELECT 2,SET w 1,DEL w", true),
-            ("SET w 1,DEL w" + string.Concat(Enumerable.Range(0, 9000).Select(static i => $",INCR {i},DEL {i}")), false),
+            ("SET w 1,DEL w" + ManyRemovals(), false),
         ];
         foreach (var (between, runs) in stories)
         {
@@ -83,6 +83,10 @@ public sealed class OneRedisTests
             await Claim.PassAsync(0.01);
             Assert.Equal(runs ? "*[+OK]" : "_", await ExecuteAsync(client, "SET done 1"));
         }
+
+        // More removals than a replica remembers.
+        static string ManyRemovals() => string.Concat(Enumerable.Range(0, 33).Select(static _ =>
+            $",MSET {string.Join(" v ", Enumerable.Range(0, 1000))} v,DEL {string.Join(' ', Enumerable.Range(0, 1000))}"));
     }
 
     [SimulatedFact]

@@ -129,7 +129,7 @@ public sealed class RedisClientTests
     }
 
     [SimulatedFact(Seeds = "1"), Slow]
-    public async Task An_MSET_in_one_slot_is_one_write_unless_it_is_too_long()
+    public async Task An_MSET_in_one_slot_is_one_write_and_may_be_long()
     {
         var cluster = await SimulatedCluster.StartAsync(1);
         using var client = await cluster.RedisToAsync(0);

@@ -65,14 +65,66 @@ public sealed class SpanningTests
     }
 
     [SimulatedFact(Seeds = "1")]
-    public async Task Above_the_limits_they_work_key_by_key_and_in_order()
+    public async Task Many_keys_and_large_values_work_up_to_the_limits_of_MULTI_and_are_refused_beyond_them()
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 3);
         using var client = await cluster.RedisToAsync(0);
         var many = string.Join(' ', Enumerable.Range(0, 2400));
-        Assert.Equal("+OK *[$1 $3] :1200 :0", await CallAsync(client, $"MSET {many}", "MGET 0 2", $"DEL {many}", "EXISTS 0 2"));
+        Assert.Equal("+OK *[$1 $3] :1200 :0", await CallAsync(client, $"MSET {many}", "MGET 0 2", $"TOUCH {many}", $"MSETNX {many}"));
+        Assert.Equal(":1200 :0 :1", await CallAsync(client, $"DEL {many}", "EXISTS 0 2", $"MSETNX {many}"));
         _ = await CallAsync(client, [.. "abcde".Select(static key => $"SETRANGE {key} 999999 x")]);
         Assert.Equal(":5 :2 :2 :3", await CallAsync(client, "EXISTS a b c d e", "EXISTS a b", "DEL a b", "EXISTS a b c d e"));
+
+        var value = new string('v', 1_000_000);
+        string MSetOf(string tag) => "MSET" + string.Concat(Enumerable.Range(0, 5).Select(i => $" {tag}large{i} {value}"));
+        Assert.Equal("-ERR :0", await CallAsync(client, MSetOf(""), "EXISTS large0"));
+        await Claim.PassAsync(2); // The limit for one slot depends on the memory of all nodes, which the leader must learn first.
+        Assert.Equal("+OK", await client.CallAsync(MSetOf("{t}").Split(' ')));
+        var refusal = await client.CallAsync(["DEL", .. Enumerable.Range(0, 50_000).Select(static i => $"{i}")]);
+        Assert.StartsWith("-ERR this DEL has 50001 arguments", refusal, StringComparison.Ordinal);
+        Assert.Equal(":1", await CallAsync(client, "EXISTS 0"));
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task Nobody_sees_half_of_a_command_with_more_than_a_thousand_keys()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 3);
+        using var writer = await cluster.RedisToAsync(0);
+        using var reader = await cluster.RedisToAsync(1);
+        var keys = Enumerable.Range(0, 1001).Select(static i => $"k{i}").ToArray();
+        var written = CallAsync(writer, [.. Enumerable.Range(0, 4).Select(round => $"MSET {string.Join($" {round} ", keys)} {round}")]);
+        while (!written.IsCompleted)
+        {
+            Assert.Matches(@"^\*\[(\S+)( \1){1000}\]$", await reader.CallAsync(["MGET", .. keys]));
+        }
+
+        Assert.Equal("+OK +OK +OK +OK", await written);
+    }
+
+    [SimulatedFact(Seeds = "1..2")]
+    [Trait("Hazard", "75")]
+    public async Task WATCH_notices_a_missing_key_of_any_shard_that_came_and_went()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 3);
+        using var client = await cluster.RedisToAsync(0);
+        using var other = await cluster.RedisToAsync(1);
+        (string Between, bool Runs)[] stories =
+        [
+            ("SET w 1,DEL w", false), ("DEL w,SET x 1,DEL x", true), ("MSET w 1 x 1 y 1,DEL x w y", false), ("SET w 1 PX 1", false),
+            ("SET x 1,SET w 1,SET y 1,DEL w", false), ("MULTI,SET x 1,SET w 1,DEL w,EXEC", false),
+        ];
+        foreach (var (between, runs) in stories)
+        {
+            // The transaction has one slot, or its watched key is in the anchor or in another shard.
+            foreach (var write in new[] { "SET {w}done 1", "SET a 1", "SET b 1", "SET c 1", "SET d 1" })
+            {
+                Assert.Equal("+OK", await CallAsync(client, "WATCH w"));
+                _ = await CallAsync(other, between.Split(','));
+                await Claim.PassAsync(0.05);
+                var replies = await CallAsync(client, "MULTI", write, "EXEC");
+                Assert.Equal((between, runs ? "+OK +QUEUED *[+OK]" : "+OK +QUEUED _"), (between, replies));
+            }
+        }
     }
 
     [SimulatedFact(Seeds = "1")]

@@ -90,16 +90,19 @@ public sealed class ConnectionTests : IAsyncDisposable
         var text = new string('x', 1 << 20);
         _store.OnExecute = (command, options) =>
             command.Kind == CommandKind.Get ? new ValueTask<Answer>(_store.GetAsync(command.Key, options).AsTask()) : null;
-        Assert.Equal("+OK", await client.CallAsync("MSET", "long", text, "short", "s"));
+        Assert.Equal("+OK", await client.CallAsync("SET", "{t}long", text));
+        Assert.Equal("+OK", await client.CallAsync("SET", "{t}short", "s"));
         Assert.Equal("+PONG", await client.CallAsync("PING")); // The command before it has returned its memory.
         Assert.True(_memory.TryTake(_memory.MaxBytes));
-        await client.WriteAsync("CLIENT REPLY SKIP\r\nGET long\r\n" + string.Concat(Enumerable.Repeat("GET short\r\nGET long\r\n", 10)));
+        var reads = string.Concat(Enumerable.Repeat("GET {t}short\r\nGET {t}long\r\n", 10));
+        await client.WriteAsync($"CLIENT REPLY SKIP\r\nGET {{t}}long\r\n{reads}");
         for (var i = 0; i < 20; i++)
         {
             Assert.Equal(i % 2 == 0 ? "$s" : $"${text}", await client.ReadAsync());
         }
 
-        Assert.Equal($"*[$s ${text} _ ${text} $s]", await client.CallAsync("MGET", "short", "long", "none", "long", "short"));
+        var values = await client.CallAsync("MGET", "{t}short", "{t}long", "{t}none", "{t}long", "{t}short");
+        Assert.Equal($"*[$s ${text} _ ${text} $s]", values);
     }
 
     [Fact]

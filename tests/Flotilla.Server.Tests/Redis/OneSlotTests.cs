@@ -68,12 +68,12 @@ public sealed class OneSlotTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task A_write_that_is_too_large_for_its_shard_is_refused_whole_and_such_a_read_goes_key_by_key()
+    public async Task A_command_that_is_too_large_for_its_shard_is_refused_whole()
     {
         _store.OnExecute = static (command, _) =>
             command.Kind == CommandKind.RedisBatch ? new ValueTask<Answer>(FakeGateway.Answered(ResultCode.TooLarge)) : null;
         _store.OnScan = static _ => new ScanAnswer(ResultCode.TooLarge, [], null, default, default, null, null);
         Assert.StartsWith("-ERR ", await _client.CallAsync("MSET", "{t}a", "1", "{t}b", "2"), StringComparison.Ordinal);
-        Assert.Equal("*[_ _]", await _client.CallAsync("MGET", "{t}a", "{t}b"));
+        Assert.StartsWith("-ERR ", await _client.CallAsync("MGET", "{t}a", "{t}b"), StringComparison.Ordinal);
     }
 }

@@ -26,8 +26,9 @@ public sealed class PipelineRetryPolicyTests
     }
 
     [Theory, InlineData(ResultCode.NoQuorum), InlineData(ResultCode.NotLeader), InlineData(ResultCode.SlotMoving)]
-    public void A_write_for_which_the_gateway_found_no_leader_fails(ResultCode code) =>
-        Assert.All(AllWrites(), write => Assert.Equal(NextStep.Report, After(RefusalOf(code), in write)));
+    public void A_write_for_which_the_gateway_found_no_leader_fails_unless_another_shard_may_be_the_cause(ResultCode code) => Assert.All(
+        AllWrites(),
+        write => Assert.Equal(write.SentAs == SentAs.Stretch ? NextStep.SendInTurn : NextStep.Report, After(RefusalOf(code), in write)));
 
     [Theory]
     [InlineData(nameof(SentAs.SharedSubBatch), "too many records", nameof(NextStep.HalveSubBatch))]
@@ -37,6 +38,8 @@ public sealed class PipelineRetryPolicyTests
     [InlineData(nameof(SentAs.SharedSubBatch), "not run", nameof(NextStep.SendAgain))]
     [InlineData(nameof(SentAs.OwnSubBatch), "too many records", nameof(NextStep.Report))]
     [InlineData(nameof(SentAs.OwnSubBatch), "over quota", nameof(NextStep.Report))]
+    [InlineData(nameof(SentAs.Stretch), "not run", nameof(NextStep.HalveSubBatch))]
+    [InlineData(nameof(SentAs.Stretch), "over quota", nameof(NextStep.SendInTurn))]
     [InlineData(nameof(SentAs.Transaction), "not run", nameof(NextStep.SendWithLargestReply))]
     [InlineData(nameof(SentAs.Transaction), "too many records", nameof(NextStep.Report))]
     [InlineData(nameof(SentAs.Pop), "not run", nameof(NextStep.SendWithLargestReply))]
@@ -48,11 +51,12 @@ public sealed class PipelineRetryPolicyTests
     }
 
     [Fact]
-    public void A_size_limit_splits_a_read_of_several_slots_but_not_a_write()
+    public void A_size_limit_splits_a_read_only_in_a_leaderless_mode_and_never_a_write()
     {
         var read = new RefusedRequest(SentAs.Spanning) { HasPlainForm = true };
         Assert.Equal(NextStep.SendPlain, After(RefusalKind.Invalid, in read));
-        Assert.Equal(NextStep.SplitByKey, After(RefusalKind.Invalid, new RefusedRequest(SentAs.Plain)));
+        Assert.Equal(NextStep.SendAsTransaction, After(RefusalKind.Invalid, new RefusedRequest(SentAs.Plain)));
+        Assert.Equal(NextStep.SplitByKey, After(RefusalKind.Invalid, new RefusedRequest(SentAs.Plain) { IsLeaderless = true }));
         Assert.Equal(NextStep.Report, After(RefusalKind.Invalid, read with { IsWrite = true }));
     }
 

@@ -6,6 +6,7 @@ using Flotilla.Node.Replicas.Memory;
 using Flotilla.Server.Redis;
 using Flotilla.Server.Requests;
 using Flotilla.Server.Tests.Fakes;
+using Flotilla.Shards.Requests.Batches;
 using Flotilla.Shards.State.Records;
 using Flotilla.Testing;
 using Flotilla.Topology;
@@ -85,6 +86,12 @@ public abstract class RedisTest : IAsyncDisposable
         public EventLoop? LoopOf(Slot slot) => Loops.GetValueOrDefault(slot);
 
         public ILocalReads? BeginReads() => null;
+
+        public ReadStart StartOfReads(Slot slot) => default;
+
+        public void NoteStartOfReads(ReadStart start)
+        {
+        }
 
         public bool MayWait(ReadOnlySpan<byte> key) => Ascii.Equals(key, "dead");
 

@@ -22,29 +22,60 @@ public sealed class RoundPlannerTests
 
     private readonly FakeShards _shards = new();
     private readonly Budget _budget = new();
-    private readonly ClientState _client;
-    private readonly RoundPlanner _planner;
+    private ClientState _client = null!;
+    private RoundPlanner _planner = null!;
 
-    public RoundPlannerTests()
+    public RoundPlannerTests() => Connect(isCluster: false);
+
+    // The keys b and c have shards of their own. Transactions are shown in braces, and checked reads in parentheses.
+    [Theory]
+    [InlineData("SET a 1, SET b 1, SET c 1", "{set set set}")]
+    [InlineData("SET a 1, SET b 1", "Put")]
+    [InlineData("SET a 1, INCR {a}1, SET b 1, GET c", "[set incr]")]
+    [InlineData("SET a 1, SET a1 1", "{set set}")]
+    [InlineData("GET a, SET a1 1, GET a2", "{get set get}")]
+    [InlineData("DEL a b, SET c 1, RPUSH a 1", "{del set rpush}")]
+    [InlineData("SET a 1, GET b, SET c 1, GET a", "{set get set}")]
+    [InlineData("GET a, SET b 1, SET c 1, SET a 1", "Get")]
+    [InlineData("GET a, HLEN b, GET a1, SET c 1", "(get get) (hlen)")]
+    [InlineData("GET a, GET a1", "(get get)")]
+    [InlineData("SET a 1, SET b 1, SET c 1, EVAL x 1 a, SET b 1", "{set set set}")]
+    [InlineData("SET a 1, SET b 1, SET c 1, SORT a, SET b 1", "{set set set}")]
+    [InlineData("SET a 1, SET b 1, SET c 1, SET dead 1, SET b 1", "{set set set}")]
+    [InlineData("SET dead 1, SET a 1, SET b 1, SET c 1", "Put")]
+    public void A_round_of_the_standalone_port_keeps_the_order_across_slots(string pipeline, string requests) =>
+        Assert.Equal(requests, Plan(pipeline.Split(", ")));
+
+    [Fact]
+    public void Until_an_upgrade_is_finished_the_slots_take_turns()
     {
-        var server = new ServerContext(new RequestLimits(), new Served(new FakeGateway()));
-        var address = new IPEndPoint(IPAddress.Loopback, 0);
-        var ends = new ClientEnds(1, address, address, IsCluster: false, IsReplica: false);
-        _client = new ClientState(server, ends, new ConnectionSecurity());
-        _planner = new RoundPlanner(_client, _shards, _budget);
+        _shards.Capabilities = new ShardCapabilities(FormatLevel.OrderedPipelines - 1, ShardReplication.Log);
+        Assert.Equal("Put", Plan("SET a 1", "SET b 1", "SET c 1"));
+        Assert.Equal("Get", Plan("GET a", "GET b", "GET c"));
     }
 
     [Fact]
-    public void Each_slot_gets_one_sub_batch_with_its_commands_in_order()
+    public void The_slots_of_a_leaderless_mode_do_not_wait_for_each_other()
     {
+        _shards.Capabilities = new ShardCapabilities(FormatLevel.Newest, ShardReplication.Registers);
+        Assert.Equal("Put Get Put", Plan("SET a 1", "GET b", "SET c 1"));
+    }
+
+    [Fact]
+    public void On_the_cluster_port_each_slot_gets_one_sub_batch_with_its_commands_in_order()
+    {
+        Connect(isCluster: true);
         var plan = _planner.Plan(Queue("INCR a", "HLEN b", "STRLEN {a}1", "EXISTS b"));
         Assert.Equal("[incr strlen] [hlen exists]", Describe(plan));
         Assert.Equal([new(0, 0), new(1, 1), new(2, 0), new Assignment(3, 1)], plan.Assignments);
     }
 
     [Fact]
-    public void A_single_command_for_a_slot_becomes_a_plain_request_if_one_has_the_same_meaning() =>
+    public void A_single_command_for_a_slot_becomes_a_plain_request_if_one_has_the_same_meaning()
+    {
+        Connect(isCluster: true);
         Assert.Equal("Put Get Delete [incr]", Plan("SET a 1", "GET b", "DEL c", "INCR d"));
+    }
 
     [Theory]
     [InlineData(FormatLevel.Newest, ShardReplication.Log, "[set incr get]")]
@@ -66,17 +97,22 @@ public sealed class RoundPlannerTests
     }
 
     [Fact]
-    public void A_command_that_may_be_refused_waits_and_holds_back_only_its_own_slot() =>
-        Assert.Equal("[incr] [decr]", Plan("INCR a", $"INCR {{a}}{new string('k', 5000)}", "STRLEN a", "DECR b"));
+    public void A_command_that_may_be_refused_waits_and_on_the_cluster_port_holds_back_only_its_own_slot()
+    {
+        string[] pipeline = ["INCR a", $"INCR {{a}}{new string('k', 5000)}", "STRLEN a", "DECR b"];
+        Assert.Equal("[incr]", Plan(pipeline));
+        Connect(isCluster: true);
+        Assert.Equal("[incr] [decr]", Plan(pipeline));
+    }
 
     [Theory]
     [InlineData(0, "[incr]")]
     [InlineData(2 * BytesPerCommand, "[incr decr]")]
-    [InlineData(3 * BytesPerCommand, "[incr decr] [incr]")]
+    [InlineData(3 * BytesPerCommand, "{incr decr incr}")]
     public void The_memory_budget_ends_a_round_but_never_before_its_first_command(long bytes, string requests)
     {
         _budget.Bytes = bytes;
-        Assert.Equal(requests, Plan("INCR a", "DECR a", "INCR b"));
+        Assert.Equal(requests, Plan("INCR a", "DECR a", "INCR a1"));
     }
 
     [Fact]
@@ -97,10 +133,10 @@ public sealed class RoundPlannerTests
     }
 
     [Fact]
-    public void A_write_to_several_slots_uses_them_exclusively()
+    public void A_write_to_several_slots_that_can_share_no_transaction_goes_alone()
     {
-        var plan = _planner.Plan(Queue("MSET a 1 b 2", "INCR a", "MGET b c", "DECR c", "STRLEN d"));
-        Assert.Equal("[strlen]", Describe(plan));
+        var plan = _planner.Plan(Queue("MSETNX a 1 b 2", "INCR a", "MGET b c", "DECR c", "STRLEN d"));
+        Assert.Empty(plan.Requests);
         Assert.Equal(0, Assert.Single(plan.Spanning!.Writes).Index);
         Assert.Empty(plan.Spanning.Reads);
     }
@@ -121,14 +157,23 @@ public sealed class RoundPlannerTests
         var plan = _planner.Plan(commands);
         Assert.True(plan.FirstLacksMemory);
         Assert.Null(plan.Spanning);
-        Assert.Equal(DispatchKind.OwnSubBatch, commands[0].Dispatch);
+        Assert.Equal(DispatchKind.SubBatch, commands[0].Dispatch);
     }
 
     // A batch is shown as its commands in brackets, and a plain request as its kind.
     private static string Describe(RoundPlan plan) => string.Join(' ', plan.Requests.Select(static request =>
-        request.Kind is CommandKind.RedisBatch or CommandKind.RedisRead
-            ? $"[{string.Join(' ', RedisBatch.Decode(in request).Commands.Select(static one => one.Command.Name))}]"
-            : $"{request.Kind}"));
+        request.Kind is CommandKind.RedisBatch or CommandKind.RedisRead ? Describe(RedisBatch.Decode(in request)) : $"{request.Kind}"));
+
+    private static string Describe(DecodedBatch batch)
+    {
+        var names = string.Join(' ', batch.Commands.Select(static one => one.Command.Name));
+        return batch.Head switch
+        {
+            { Form: BatchForm.Pipeline } => $"{{{names}}}",
+            { Start: not null } => $"({names})",
+            _ => $"[{names}]",
+        };
+    }
 
     private static RespCommand Parse(string line)
     {
@@ -138,6 +183,14 @@ public sealed class RoundPlannerTests
         reader.Took(bytes.Length);
         Assert.True(reader.TryRead(out var command));
         return command;
+    }
+
+    private void Connect(bool isCluster)
+    {
+        var server = new ServerContext(new RequestLimits(), new Served(new FakeGateway()));
+        var address = new IPEndPoint(IPAddress.Loopback, 0);
+        _client = new ClientState(server, new ClientEnds(1, address, address, isCluster, IsReplica: false), new ConnectionSecurity());
+        _planner = new RoundPlanner(_client, _shards, _budget);
     }
 
     private string Plan(params string[] lines) => Describe(_planner.Plan(Queue(lines)));
@@ -155,7 +208,13 @@ public sealed class RoundPlannerTests
     {
         public ShardCapabilities Capabilities { get; set; } = new(FormatLevel.Newest, ShardReplication.Log);
 
-        public ShardCapabilities CapabilitiesOf(Slot slot) => Capabilities;
+        public ShardCapabilities CapabilitiesOf(Slot slot) => Capabilities with { Shard = new ShardId(NumberOf(slot)) };
+
+        public bool MayWait(ReadOnlySpan<byte> key) => Ascii.Equals(key, "dead");
+
+        public ReadStart StartOfReads(Slot slot) => new(new Raft.GroupId((ulong)NumberOf(slot)), default);
+
+        private static int NumberOf(Slot slot) => 2 + Array.IndexOf([Slot.Of("b"u8), Slot.Of("c"u8)], slot);
     }
 
     private sealed class Budget : IMemoryBudget

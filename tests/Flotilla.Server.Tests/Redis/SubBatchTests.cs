@@ -12,12 +12,12 @@ public sealed class SubBatchTests : RedisTest
     private readonly List<string> _subBatches = [];
 
     [Fact]
-    public async Task Each_slot_gets_one_sub_batch_and_then_what_has_not_run()
+    public async Task Each_run_of_a_slot_gets_one_sub_batch_and_then_what_has_not_run()
     {
         Answer(static _ => null, most: 2);
-        var replies = await CallAsync(await StartAsync(), "INCR a", "HLEN b", "STRLEN {a}1", "DECR a", "EXISTS a", "EXISTS b");
+        var replies = await CallAsync(await StartAsync(), "INCR a", "STRLEN {a}1", "DECR a", "EXISTS a", "HLEN b", "EXISTS b");
         Assert.Equal(":1 :1 :1 :1 :1 :1", replies);
-        Assert.Equal(["incr strlen decr exists", "hlen exists", "decr exists"], _subBatches);
+        Assert.Equal(["incr strlen decr exists", "decr exists", "hlen exists"], _subBatches);
     }
 
     [Fact]

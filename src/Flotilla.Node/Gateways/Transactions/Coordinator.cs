@@ -5,6 +5,7 @@ using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
 using Flotilla.Shards.Requests.Transactions;
 using Flotilla.Topology;
 
@@ -115,6 +116,11 @@ internal sealed class Coordinator(ClusterState cluster, SessionBooks books, Call
         var hasResult = false;
         try
         {
+            if (IsSlowerThanSeparateCommands(run, plan, turn))
+            {
+                return new Outcome(CommandResult.Of(new Reason.NotRun(NotRunCause.Unknown)), null, default, null);
+            }
+
             var outcome = await RunInTurnAsync(run, plan, turn, mayMerge);
             hasResult = outcome.Code is not (ResultCode.NoQuorum or ResultCode.Indeterminate or ResultCode.SessionExpired);
             return outcome;
@@ -124,6 +130,12 @@ internal sealed class Coordinator(ClusterState cluster, SessionBooks books, Call
             _queue.Leave(turn, hasResult, NodeClock.Now);
         }
     }
+
+    // A pipeline needs no transaction: its commands can also run one after the other, with one commit each and without locks. That is
+    // faster if many pipelines want the same keys, because each transaction in the queue takes two commits.
+    private bool IsSlowerThanSeparateCommands(Run run, Plan plan, TransactionQueue.Turn turn) =>
+        !turn.Begun.IsCompleted && RedisBatch.FormOf(run.Request) == BatchForm.Pipeline
+        && 2 * (_queue.CountAhead(turn) + 1) >= plan.Keys.Count;
 
     // While a blind write (an MSET) waits, an earlier transaction with the same keys may take it along and commit both.
     private async ValueTask<Outcome> RunInTurnAsync(Run run, Plan plan, TransactionQueue.Turn turn, bool mayMerge)

@@ -135,6 +135,15 @@ internal sealed class TransactionQueue
         return taken;
     }
 
+    /// <summary>The most turns that share a key with a turn which has just joined, among the keys that this turn waits for.</summary>
+    public int CountAhead(Turn turn)
+    {
+        lock (_gate)
+        {
+            return turn.Places.Max(static place => place.Value.IsGranted ? 0 : place.Value.Queue.Places.Count - 1);
+        }
+    }
+
     /// <summary>Whether a turn waits in a queue in which no transaction has got a result since the given time.</summary>
     public bool IsStalled(Turn turn, Instant since)
     {

@@ -9,6 +9,7 @@ using Flotilla.Shards;
 using Flotilla.Shards.Admission;
 using Flotilla.Shards.Drivers.Epochs;
 using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests.Batches;
 using Flotilla.Shards.State;
 using Flotilla.Shards.State.Records;
 using Flotilla.Topology.Descriptors;
@@ -29,6 +30,7 @@ internal sealed partial class HostedReplica : ILocalReplica
     private readonly Queue<Action<Replica>> _afterEntry = new();
     private Instant _publishedAt;
     private long _skewMs;
+    private ulong _lastApplied;
     private long _keys;
     private long _expiring;
     private long _keysOfDatabases;
@@ -118,8 +120,12 @@ internal sealed partial class HostedReplica : ILocalReplica
         Progress.Note(Replica);
         _hasTransactions = !Replica.Transactions.IsEmpty;
         Volatile.Write(ref _skewMs, Replica.Clocks.SkewMs);
+        Volatile.Write(ref _lastApplied, Replica.LastApplied.Value);
         return Output;
     }
+
+    /// <summary>The start for reads that begin now: the last entry that the replica had applied at its last flush. Any thread.</summary>
+    public ReadStart ReadStart => new(Genesis.Group, new LogIndex(Volatile.Read(ref _lastApplied)));
 
     /// <summary>See <see cref="Shards.Drivers.ReplicaClocks.SkewMs"/>. Any thread.</summary>
     public long SkewMs => Volatile.Read(ref _skewMs);

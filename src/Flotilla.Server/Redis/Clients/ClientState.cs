@@ -129,6 +129,11 @@ internal sealed class ClientState(ServerContext server, ClientEnds ends, Connect
     /// <summary>Whether the client's transactions may have keys in several slots.</summary>
     public bool SpansSlots => !ends.IsCluster && Database is null && Served.Probes is not null;
 
+    /// <summary>
+    /// Whether the client's commands may be for several slots, and must still take effect in their order, as on a single Redis server.
+    /// </summary>
+    public bool OrdersSlots => !ends.IsCluster && Database is null;
+
     // Until an upgrade is finished, a shard would refuse a batch with this flag.
     private bool ShardsKnowNoTouch
     {

@@ -1,4 +1,5 @@
 using Flotilla.Node;
+using Flotilla.Shards.Requests.Batches;
 using Flotilla.Topology;
 
 namespace Flotilla.Server.Redis.Clients;
@@ -8,4 +9,10 @@ internal interface IShardDirectory
 {
     /// <inheritdoc cref="IShardProbes.CapabilitiesOf"/>
     ShardCapabilities CapabilitiesOf(Slot slot);
+
+    /// <inheritdoc cref="IShardProbes.MayWait"/>
+    bool MayWait(ReadOnlySpan<byte> key);
+
+    /// <inheritdoc cref="IShardProbes.StartOfReads"/>
+    ReadStart StartOfReads(Slot slot);
 }

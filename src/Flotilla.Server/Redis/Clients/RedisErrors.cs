@@ -53,6 +53,11 @@ internal static class RedisErrors
         $"ERR a key has 1 to {client.Server.Limits.MaxKeyBytes} bytes, a value up to {client.Server.Limits.MaxValueBytes}, "
         + $"a command up to {RedisBatch.MaxBytes}, and a script or transaction up to {LargeBatch.MaxBytes}; nothing was written";
 
+    /// <summary>The error for a command such as <c>MSET</c> that is too large to be atomic.</summary>
+    public static string TooManyKeys(string name, int arguments, int bytes, int maxBytes) =>
+        $"ERR this {name.ToUpperInvariant()} has {arguments} arguments and {bytes} bytes, but can be atomic only up to "
+        + $"{RedisBatch.MaxArguments} arguments and {maxBytes} bytes. Send its keys in several commands; nothing was written";
+
     /// <summary>The error for a failed batch of commands that run on the replicas.</summary>
     public static string OfRedisBatch(ClientState client, in Answer answer, bool isTransaction = false) => answer.Result.Code switch
     {

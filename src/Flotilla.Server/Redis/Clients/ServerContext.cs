@@ -1,5 +1,6 @@
 using Flotilla.Node;
 using Flotilla.Redis;
+using Flotilla.Shards.Requests.Batches;
 using Flotilla.Topology;
 
 namespace Flotilla.Server.Redis.Clients;
@@ -32,4 +33,10 @@ internal sealed class ServerContext(RequestLimits limits, Served served) : IShar
 
     /// <inheritdoc/>
     public ShardCapabilities CapabilitiesOf(Slot slot) => Served.Probes?.CapabilitiesOf(slot) ?? ShardCapabilities.Minimal;
+
+    /// <inheritdoc/>
+    public bool MayWait(ReadOnlySpan<byte> key) => Served.Probes?.MayWait(key) ?? false;
+
+    /// <inheritdoc/>
+    public ReadStart StartOfReads(Slot slot) => Served.Probes?.StartOfReads(slot) ?? default;
 }

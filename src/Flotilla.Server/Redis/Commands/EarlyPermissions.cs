@@ -16,7 +16,7 @@ internal static class EarlyPermissions
     /// <summary>The error for a command whose user lacks a permission; null if the command may go on.</summary>
     public static string? Refusal(RedisClient client, RedisCommand entry, RespCommand command)
     {
-        // A command with a Joining, such as MSET or DEL, may be split into one request for each key, whose replies are then joined.
+        // A command with a Joining, such as MSET or DEL, is split into one request for each key in the leaderless modes.
         var isSplittableWrite = entry.Data is { IsWrite: true, Joining: not Joining.None };
         var needsEarlyCheck = client.Transaction.IsOpen || entry.Data is { IsScript: true } || isSplittableWrite;
         if (!needsEarlyCheck || client.Served.Authorizer is not { Mode: AuthMode.On } authorizer)

@@ -35,8 +35,6 @@ internal sealed class Transaction
     /// <summary>The approximate memory overhead of a queued command, in addition to its bytes.</summary>
     private const int CommandOverheadBytes = 128;
 
-    private static readonly byte[] Exists = "EXISTS"u8.ToArray();
-
     private static readonly string TooLarge =
         $"ERR a transaction has at most {LargeBatch.MaxCommands} commands, {MaxLocalCommands} of them without keys, "
         + $"and {LargeBatch.MaxBytes} bytes";
@@ -244,34 +242,20 @@ internal sealed class Transaction
         }
 
         client.Transaction._isWatchBroken |= client.IsLoading; // The records that are being loaded count as changed.
-        var versionIfMissing = Version.None;
-        if (client.State.Database is not null && !client.IsLoading)
-        {
-            // A missing key has no version to watch. Instead, this read returns a version that marks the present point in time, and EXEC
-            // requires that the key has stayed missing since then.
-            var read = RedisBatch.Of([[Exists, command[1]]], [], new BatchHead(BatchForm.SubBatch, client.State.Prefix));
-            var moment = await client.Served.Gateway.ExecuteAsync(read, client.State.Options);
-            if (moment.Result.Code != ResultCode.Ok)
-            {
-                client.Reply.WriteError(RedisErrors.OfRedisBatch(client.State, in moment));
-                return;
-            }
-
-            versionIfMissing = moment.Result.Version;
-        }
-
         for (var i = 1; i < command.Count && !client.IsLoading; i++)
         {
-            var key = RedisDatabase.KeyOf(client.State.Prefix, command[i].ToArray());
-            var answer = await client.Served.Gateway.GetAsync(key, client.State.Options with { IsNoTouch = true });
-            if (answer.Result.Code is not (ResultCode.Ok or ResultCode.NotFound))
+            var name = command[i].ToArray();
+            var (version, error) = await WatchedVersions.ReadAsync(client.State, name);
+            if (error is not null)
             {
-                client.Reply.WriteError(RedisErrors.Of(in answer));
+                client.Reply.WriteError(error);
                 return;
             }
 
+            var key = RedisDatabase.KeyOf(client.State.Prefix, name);
+            client.Transaction._isWatchBroken |= version is null;
             client.Transaction._watchedBytes += key.Length;
-            client.Transaction._watched.Add((key, answer.Result.Code == ResultCode.Ok ? answer.Result.Version : versionIfMissing));
+            client.Transaction._watched.Add((key, version ?? Version.None));
         }
 
         client.Reply.WriteSimpleString("OK"u8);

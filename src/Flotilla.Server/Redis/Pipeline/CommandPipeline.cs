@@ -12,11 +12,12 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Server.Redis.Pipeline;
 
 /// <summary>
-/// Executes the data commands that a client has sent together. Commands for the same slot take effect in order (docs/internals/redis.md).
+/// Executes the data commands that a client has sent together. They take effect in their order, except that different slots are not
+/// ordered on the cluster port and in the leaderless modes (docs/internals/redis.md).
 /// In each round, the <see cref="RoundPlanner"/> chooses the requests, the gateway sends them, and <see cref="RoundAnswers"/> gives the
 /// commands their replies. The connection adds the commands, and writes the replies. Not thread-safe.
-/// <para>A round is a set of requests that are in flight together. A command whose keys are in several slots is said to span them. Such a
-/// command, for example <c>MSET</c>, may be split into one command for each key.</para>
+/// <para>A round is a set of requests that are in flight together. A command whose keys are in several slots is said to span them. In the
+/// leaderless modes such a command, for example <c>MSET</c>, is split into one command for each key.</para>
 /// </summary>
 /// <remarks><see cref="PipelineRetryPolicy"/> says what happens when a shard's leader changes, or a shard refuses a request.</remarks>
 internal sealed class CommandPipeline
@@ -71,9 +72,15 @@ internal sealed class CommandPipeline
     {
         var slot = _client.SlotOf(entry, command);
         var queued = new QueuedCommand(entry, command) { Slot = slot.GetValueOrDefault(), Spans = slot is null, Script = script };
-        var isTooLong = queued.Bytes > (script is null ? RedisBatch.MaxBytes : LargeBatch.MaxBytes);
+        var maxBytes = MaxBytesOf(in queued);
+        var isTooLong = queued.Bytes > maxBytes;
         queued = queued with { Dispatch = _planner.FirstDispatchOf(in queued) };
-        if (isTooLong || (queued.Spans && !SpanningPlan.Allows(_client, in queued)))
+        if (queued.Data.MaySpanSlots && (isTooLong || queued.Count > RedisBatch.MaxArguments))
+        {
+            queued.Fail(ResultCode.BadRequest, RedisErrors.TooManyKeys(entry.Name, queued.Count, queued.Bytes, maxBytes));
+            queued.IsBeyondLimit = true;
+        }
+        else if (isTooLong || (queued.Spans && !SpanningPlan.Allows(_client, in queued)))
         {
             var isTooLarge = isTooLong || !_client.HasUsualSizes(in queued);
             queued.Fail(ResultCode.BadRequest, isTooLarge ? RedisErrors.TooLarge(_client) : RedisErrors.CrossSlotFor(_client));
@@ -87,8 +94,9 @@ internal sealed class CommandPipeline
         HasWrites |= queued.Data.IsLogged;
         _commands.Add(queued);
 
-        // A command that has just failed, or has too many keys for one request, may still succeed key by key.
-        if (queued.IsAnswered || queued.Keys > ScanRequest.MaxKeys)
+        // In the leaderless modes no command is atomic, so one that exceeds a limit may still succeed key by key.
+        var exceedsLimit = queued.IsAnswered || queued.Keys > ScanRequest.MaxKeys;
+        if (exceedsLimit && _planner.Choice.IsLeaderless(in queued))
         {
             Split(_commands.Count - 1);
         }
@@ -132,7 +140,7 @@ internal sealed class CommandPipeline
             command.LocalRead = number;
         }
 
-        return _reads.RunAsync(_client.HeadOf(BatchForm.SubBatch, bytesEach));
+        return _reads.RunAsync(_client.HeadOf(BatchForm.SubBatch, bytesEach), _client.OrdersSlots);
     }
 
     /// <summary>
@@ -198,9 +206,18 @@ internal sealed class CommandPipeline
         HasWrites = false;
     }
 
+    private static bool HasSplittableKeys(in QueuedCommand command) =>
+        command.Data.Joining != Joining.None && command.Keys is >= 2 and <= MaxKeys;
+
+    // As in a transaction, a write such as MSET may be larger if its keys have one slot.
+    private static int MaxBytesOf(in QueuedCommand command) =>
+        command is { Script: not null } or { Spans: false, Keys: > 1, Data: { IsWrite: true, MaySpanSlots: true } }
+            ? LargeBatch.MaxBytes
+            : RedisBatch.MaxBytes;
+
     private bool MayBeReadLocally(in QueuedCommand command)
     {
-        var isOrdinaryRead = !command.Data.IsLogged && command.Dispatch == DispatchKind.SubBatch && !command.IsAnswered;
+        var isOrdinaryRead = command is { Data.IsLogged: false, Spans: false, Dispatch: DispatchKind.SubBatch, IsAnswered: false };
         if (!isOrdinaryRead || command.Count > RedisBatch.MaxArguments)
         {
             return false;
@@ -213,6 +230,8 @@ internal sealed class CommandPipeline
     private async ValueTask RunRoundAsync(CallOptions options)
     {
         var plan = _planner.Plan(Remaining);
+        var kind = plan.Kind;
+        bool hasTimedOut;
         var spanning = plan.Spanning is null ? null : new SpanningRequests(plan.Spanning, _client, _memory, _lookups);
         var spanningDone = spanning?.RunAsync(options) ?? Task.CompletedTask;
         if (plan.LargestWithScripts is { } scripts)
@@ -224,6 +243,7 @@ internal sealed class CommandPipeline
         {
             var answer = await _client.Served.Gateway.ExecuteAsync(plan.Requests[0], options);
             _answers.Take(plan, Remaining, [answer]);
+            hasTimedOut = PipelineOutages.IsTimeout(answer.Result.Code);
         }
         else
         {
@@ -235,6 +255,13 @@ internal sealed class CommandPipeline
             }
 
             _answers.Take(plan, Remaining, answers, spanning);
+            hasTimedOut = PipelineOutages.IsTimeout(Remaining[0].Code)
+                || Array.Exists(answers, static answer => PipelineOutages.IsTimeout(answer.Result.Code));
+        }
+
+        if (hasTimedOut && kind != RoundKind.Leaderless && _client.OrdersSlots)
+        {
+            PipelineOutages.FailLaterCommands(_client.Server, Remaining, isOfOneSlot: kind == RoundKind.BySlot);
         }
     }
 
@@ -259,6 +286,10 @@ internal sealed class CommandPipeline
             var answer = await BatchSender.SendWithLargestReplyAsync(_client, plan.Requests[0]);
             _answers.Take(plan, Remaining[..1], [answer]);
         }
+        else if (command.Dispatch == DispatchKind.Transaction)
+        {
+            await ReadInTransactionAsync();
+        }
         else if (command.Spans && isWrite)
         {
             Split(AnsweredCount); // A shard without transactions gets one plain request for each key.
@@ -267,21 +298,49 @@ internal sealed class CommandPipeline
         {
             var finished = await PlainRequests.RunAsync(_client, _lookups, command);
             Remaining[0] = finished;
-            var request = new RefusedRequest(SentAs.Plain) { IsWrite = isWrite };
-            if (PipelineRetryPolicy.After(PipelineRetryPolicy.RefusalOf(finished.Code), in request) == NextStep.SplitByKey)
+            var request = new RefusedRequest(SentAs.Plain) { IsWrite = isWrite, IsLeaderless = _planner.Choice.IsLeaderless(in command) };
+            var step = PipelineRetryPolicy.After(PipelineRetryPolicy.RefusalOf(finished.Code), in request);
+            if (step == NextStep.SplitByKey)
             {
                 Split(AnsweredCount);
+            }
+            else if (step == NextStep.SendAsTransaction && HasSplittableKeys(in command))
+            {
+                command.Retry(step);
+                Remaining[0] = command;
             }
         }
     }
 
-    /// <summary>Replaces a command by one command for each key, if it can be split. In a database, every command stays atomic.</summary>
+    // Runs the first unanswered command, a read with many keys or large values, as it would run between MULTI and EXEC.
+    private async ValueTask ReadInTransactionAsync()
+    {
+        var transaction = RedisBatch.Of([Remaining[0].Arguments()], [], _client.HeadOf(BatchForm.Transaction));
+        var answer = await BatchSender.SendWithLargestReplyAsync(_client, transaction);
+        var refusal = PipelineRetryPolicy.RefusalOf(answer.Result);
+        if (refusal == RefusalKind.None)
+        {
+            Remaining[0].Answer(RedisBatch.RepliesOf(answer.Result)[0]);
+            return;
+        }
+
+        Remaining[0].Fail(answer.Result.Code, RoundAnswers.ErrorOf(_client, in Remaining[0], in answer));
+        Remaining[0].IsBeyondLimit = refusal.IsDueToLimit();
+        if (refusal == RefusalKind.Unsupported)
+        {
+            Split(AnsweredCount);
+        }
+    }
+
+    /// <summary>
+    /// Replaces a command by one command for each key, if it can be split. Only for shards without transactions, because the command is
+    /// then not atomic. In a database, every command stays atomic.
+    /// </summary>
     private void Split(int index)
     {
         var whole = _commands[index];
         var (entry, command) = (whole.Entry, whole.Command);
-        var hasSplittableKeys = whole.Data.Joining != Joining.None && whole.Keys is >= 2 and <= MaxKeys;
-        if (!hasSplittableKeys || _client.Database is not null || !_client.HasUsualSizes(in whole))
+        if (!HasSplittableKeys(in whole) || _client.Database is not null || !_client.HasUsualSizes(in whole))
         {
             return;
         }

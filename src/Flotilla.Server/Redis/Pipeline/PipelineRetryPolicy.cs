@@ -32,6 +32,10 @@ internal static class PipelineRetryPolicy
         // Reads are safe to repeat. When each read is sent separately, it fails only if one of its own shards fails.
         (SentAs.SharedSpanningRead, _) when !request.IsWrite => NextStep.SendPlain,
 
+        // The commands of a stretch are independent, so they must not fail because of each other, or of each other's shards.
+        (SentAs.Stretch, RefusalKind.NotRun or RefusalKind.Invalid or RefusalKind.TooManyRecords) => NextStep.HalveSubBatch,
+        (SentAs.Stretch, not RefusalKind.OutcomeUnknown) => NextStep.SendInTurn,
+
         // A leader change. The gateway has already retried until the timeout.
         (_, RefusalKind.NoLeader or RefusalKind.OutcomeUnknown) => NextStep.Report,
 
@@ -55,10 +59,11 @@ internal static class PipelineRetryPolicy
             when request.HasPlainForm => NextStep.SendPlain,
         (SentAs.Plain, RefusalKind.Unsupported) => NextStep.SplitByKey,
 
-        // A read that exceeds a limit may succeed in a simpler form. A write stays atomic, and so fails.
+        // A read that exceeds a limit may succeed in another form. A write stays atomic, and so fails.
         (SentAs.OwnSubBatch or SentAs.Spanning, RefusalKind.Invalid or RefusalKind.ListsTooMuch or RefusalKind.TooManyRecords)
             when request is { HasPlainForm: true, IsWrite: false } => NextStep.SendPlain,
-        (SentAs.Plain, RefusalKind.Invalid) when !request.IsWrite => NextStep.SplitByKey,
+        (SentAs.Plain, RefusalKind.Invalid) when request is { IsWrite: false, IsLeaderless: true } => NextStep.SplitByKey,
+        (SentAs.Plain, RefusalKind.Invalid) when !request.IsWrite => NextStep.SendAsTransaction,
         (SentAs.Transaction, RefusalKind.ListsTooMuch) when request.CanListInScripts => NextStep.WrapInScripts,
 
         _ => NextStep.Report,
@@ -103,8 +108,11 @@ internal enum NextStep
     /// <summary>Send the command again in the same way.</summary>
     SendAgain,
 
-    /// <summary>Send the command again, and put at most half as many commands into a sub-batch.</summary>
+    /// <summary>Send the command again, and put at most half as many commands into a request.</summary>
     HalveSubBatch,
+
+    /// <summary>Send the rest of the pipeline one slot at a time.</summary>
+    SendInTurn,
 
     /// <summary>Send the command in a sub-batch of its own.</summary>
     SendAlone,
@@ -114,6 +122,9 @@ internal enum NextStep
 
     /// <summary>Send the command as one of the <see cref="PlainRequests"/>.</summary>
     SendPlain,
+
+    /// <summary>Send a read with several keys as a transaction, which has higher limits. Report the error of any other read.</summary>
+    SendAsTransaction,
 
     /// <summary>Replace the command by one command for each key, if the command allows that. Otherwise report the error.</summary>
     SplitByKey,

@@ -10,7 +10,7 @@ namespace Flotilla.Server.Redis.Pipeline;
 /// <summary>How a command is sent to its shard. The planner chooses the first kind, and the retry policy any later one.</summary>
 internal enum DispatchKind : byte
 {
-    /// <summary>In one sub-batch with the neighbouring commands for the same slot.</summary>
+    /// <summary>In one request with neighbouring commands.</summary>
     SubBatch,
 
     /// <summary>In a sub-batch of its own, because the command may be refused.</summary>
@@ -23,6 +23,9 @@ internal enum DispatchKind : byte
 
     /// <summary>As one of the <see cref="PlainRequests"/>.</summary>
     Plain,
+
+    /// <summary>In a round of its own, as a transaction. For a read that is too large to be atomic without locks.</summary>
+    Transaction,
 }
 
 /// <summary>
@@ -92,7 +95,7 @@ internal struct QueuedCommand(CommandEntry entry, RespCommand command)
     /// </summary>
     public readonly bool RunsByItself => Dispatch switch
     {
-        DispatchKind.LargestReply => true,
+        DispatchKind.LargestReply or DispatchKind.Transaction => true,
         DispatchKind.Plain => Keys > 1 || Data is { MatchFrom: > 0 } or { Name: "ttl" or "pttl" or "expiretime" or "pexpiretime" },
         _ => false,
     };
@@ -139,6 +142,7 @@ internal struct QueuedCommand(CommandEntry entry, RespCommand command)
         NextStep.SendAlone => DispatchKind.OwnSubBatch,
         NextStep.SendWithLargestReply => DispatchKind.LargestReply,
         NextStep.SendPlain => DispatchKind.Plain,
+        NextStep.SendAsTransaction => DispatchKind.Transaction,
         _ => throw new ArgumentOutOfRangeException(nameof(step), step, "This step does not resend a single command."),
     };
 

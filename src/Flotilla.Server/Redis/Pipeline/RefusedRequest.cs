@@ -22,6 +22,9 @@ internal readonly record struct RefusedRequest(SentAs SentAs)
     /// <summary>True if only the leader can tell whether the command needs more space, as for a script or an increment.</summary>
     public bool MayFitWithoutGrowing { get; init; }
 
+    /// <summary>True if the command has a key in a shard with a leaderless mode, where no command with several keys is atomic.</summary>
+    public bool IsLeaderless { get; init; }
+
     /// <summary>True if the transaction has one slot, and the shard's format level lets scripts list a large database.</summary>
     public bool CanListInScripts { get; init; }
 }
@@ -34,6 +37,9 @@ internal enum SentAs
 
     /// <summary>A sub-batch with a single command of a pipeline.</summary>
     OwnSubBatch,
+
+    /// <summary>A transaction with commands of a pipeline for several slots.</summary>
+    Stretch,
 
     /// <summary>The request for a single command with keys in several slots.</summary>
     Spanning,

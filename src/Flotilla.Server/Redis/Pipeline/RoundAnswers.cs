@@ -17,6 +17,15 @@ internal sealed class RoundAnswers(ClientState client, RoundPlanner planner, Pip
     /// <summary>The flags that say what a command demands of its shard.</summary>
     private const DataFlags DemandFlags = DataFlags.Write | DataFlags.Grows;
 
+    /// <summary>The error of a command whose batch has failed.</summary>
+    public static string ErrorOf(ClientState client, in QueuedCommand command, in Answer answer)
+    {
+        // A read must not report an uncertain write, even if the writes of its batch have an unknown outcome.
+        return !command.Data.IsWrite && answer.Result.Code.MayHaveWritten()
+            ? RedisErrors.Of(ResultCode.NoQuorum, "this command was batched with writes that got no response")
+            : RedisErrors.OfRedisBatch(client, in answer);
+    }
+
     /// <summary>Ends a round, and clears its plan.</summary>
     /// <param name="plan">The plan of the round.</param>
     /// <param name="commands">The commands that were planned.</param>
@@ -30,6 +39,101 @@ internal sealed class RoundAnswers(ClientState client, RoundPlanner planner, Pip
             commands[0].Retry(PipelineRetryPolicy.After(RefusalKind.NotRun, new RefusedRequest(SentAs.Spanning)));
         }
 
+        switch (plan.Kind)
+        {
+            case RoundKind.Transaction:
+                TakeTransaction(plan, commands, in answers[0]);
+                break;
+            case RoundKind.Reads:
+                TakeReads(plan, commands, answers);
+                break;
+            default:
+                TakeBySlot(plan, commands, answers);
+                break;
+        }
+
+        spanning?.TakeAnswers(commands);
+        memory.EndRound();
+        plan.Clear();
+    }
+
+    private void TakeTransaction(RoundPlan plan, Span<QueuedCommand> commands, in Answer answer)
+    {
+        var refusal = PipelineRetryPolicy.RefusalOf(answer.Result);
+        var step = PipelineRetryPolicy.After(refusal, new RefusedRequest(SentAs.Stretch));
+        if (step != NextStep.Report)
+        {
+            planner.Choice.LimitStretches(step == NextStep.HalveSubBatch ? plan.Assignments.Count / 2 : 0);
+            return;
+        }
+
+        var replies = answer.Result.Value;
+        foreach (var (index, _) in CollectionsMarshal.AsSpan(plan.Assignments))
+        {
+            ref var command = ref commands[index];
+            if (refusal == RefusalKind.None && RedisBatch.TryTakeReply(ref replies, out var reply, out var found))
+            {
+                TakeReply(ref command, reply, found);
+            }
+            else
+            {
+                command.Fail(answer.Result.Code, ErrorOf(client, in command, in answer));
+            }
+        }
+    }
+
+    // Gives replies to the reads up to the first one that must be sent again.
+    private void TakeReads(RoundPlan plan, Span<QueuedCommand> commands, ReadOnlySpan<Answer> answers)
+    {
+        for (var request = 0; request < answers.Length; request++)
+        {
+            ref var reads = ref plan.SubBatchOf(request);
+            if (answers[request].Result is { Code: ResultCode.Ok } result)
+            {
+                reads.UntakenReplies = result.Value;
+                reads.UnchangedReplies = ReadStart.UnchangedIn(in result);
+                client.Served.Probes?.NoteStartOfReads(reads.Start!.Value.After(in result));
+            }
+        }
+
+        var order = default(ReadOrder);
+        foreach (var (index, request) in CollectionsMarshal.AsSpan(plan.Assignments))
+        {
+            ref var command = ref commands[index];
+            ref var reads = ref plan.SubBatchOf(request);
+            var code = answers[request].Result.Code;
+            var lacksReply = reads.UntakenReplies.IsEmpty;
+            if (order.TryTakeReply(request, ref reads.UntakenReplies, ref reads.UnchangedReplies, out var reply, out var found))
+            {
+                TakeReply(ref command, reply, found);
+                continue;
+            }
+
+            // The gateway has waited for the slot of a request's first command. Every other refusal gets its error or its retry alone.
+            if (index == reads.First && PipelineRetryPolicy.RefusalOf(code) == RefusalKind.NoLeader)
+            {
+                command.Fail(code, RedisErrors.Of(in answers[request]));
+            }
+            else if (lacksReply)
+            {
+                command.Retry(index == reads.First ? NextStep.SendAlone : NextStep.SendAgain);
+                memory.Note(in command);
+            }
+
+            return;
+        }
+    }
+
+    private void TakeReply(ref QueuedCommand command, ReadOnlyMemory<byte> reply, int found)
+    {
+        command.Answer(reply);
+        lookups.Count(in command, found);
+        _ = memory.TryHold(ref command); // The round has already reserved this memory.
+        memory.Note(in command);
+    }
+
+    private void TakeBySlot(RoundPlan plan, Span<QueuedCommand> commands, ReadOnlySpan<Answer> answers)
+    {
         var requests = CollectionsMarshal.AsSpan(plan.Requests);
         foreach (var (index, request) in CollectionsMarshal.AsSpan(plan.Assignments))
         {
@@ -46,10 +150,6 @@ internal sealed class RoundAnswers(ClientState client, RoundPlanner planner, Pip
                 NoteOwnWrite(own, in commands[index], requests[request].Kind, answers[request].Result, index == subBatch.First);
             }
         }
-
-        spanning?.TakeAnswers(commands);
-        memory.EndRound();
-        plan.Clear();
     }
 
     private void Take(ref QueuedCommand command, ref SubBatch subBatch, CommandKind kind, in Answer answer, bool isFirst)
@@ -119,11 +219,7 @@ internal sealed class RoundAnswers(ClientState client, RoundPlanner planner, Pip
         switch (PipelineRetryPolicy.After(refusal, in request))
         {
             case NextStep.Report:
-                // A read must not report an uncertain write, even if the writes of its sub-batch have an unknown outcome.
-                var error = !command.Data.IsWrite && code.MayHaveWritten()
-                    ? RedisErrors.Of(ResultCode.NoQuorum, "this command was batched with writes that got no response")
-                    : RedisErrors.OfRedisBatch(client, in answer);
-                command.Fail(code, error);
+                command.Fail(code, ErrorOf(client, in command, in answer));
                 command.IsBeyondLimit = refusal.IsDueToLimit();
                 break;
             case NextStep.HalveSubBatch:

@@ -1,6 +1,7 @@
 using System.Runtime.InteropServices;
 using Flotilla.Redis;
 using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
 
 namespace Flotilla.Server.Redis.Pipeline;
 
@@ -11,6 +12,9 @@ namespace Flotilla.Server.Redis.Pipeline;
 internal sealed class RoundPlan
 {
     private const int RetainedRequests = 32;
+
+    /// <summary>How the commands are sent.</summary>
+    public RoundKind Kind { get; set; }
 
     /// <summary>The requests to send, apart from those in <see cref="Spanning"/>.</summary>
     public List<Command> Requests { get; } = [];
@@ -36,6 +40,7 @@ internal sealed class RoundPlan
     /// <summary>Empties the plan, so that it keeps no commands or replies in memory.</summary>
     public void Clear()
     {
+        Kind = RoundKind.BySlot;
         Requests.Clear();
         SubBatches.Clear();
         Assignments.Clear();
@@ -65,7 +70,7 @@ internal sealed class RoundPlan
 /// <param name="Request">The request's index in <see cref="RoundPlan.Requests"/>.</param>
 internal readonly record struct Assignment(int Command, int Request);
 
-/// <summary>Consecutive commands for one slot, which are sent as one request.</summary>
+/// <summary>The commands that are sent as one request. They have one slot, unless the <see cref="RoundKind"/> says otherwise.</summary>
 internal struct SubBatch
 {
     /// <summary>The index of the first command among the commands that were planned.</summary>
@@ -92,6 +97,12 @@ internal struct SubBatch
     /// <summary>The memory that is reserved for the replies.</summary>
     public int ReplyBytes;
 
+    /// <summary>For <see cref="RoundKind.Reads"/>: the start that the request carries.</summary>
+    public ReadStart? Start;
+
     /// <summary>After the shard has answered: the replies that have not been given to their commands yet.</summary>
     public ReadOnlyMemory<byte> UntakenReplies;
+
+    /// <summary>For <see cref="RoundKind.Reads"/>: how many of the <see cref="UntakenReplies"/> are from unchanged records.</summary>
+    public int UnchangedReplies;
 }

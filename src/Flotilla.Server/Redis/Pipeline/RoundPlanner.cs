@@ -9,8 +9,9 @@ using Flotilla.Topology;
 namespace Flotilla.Server.Redis.Pipeline;
 
 /// <summary>
-/// Decides which commands of a pipeline are sent in the next round, and builds their requests: one sub-batch for each slot. The planner
-/// sends nothing, and does not change the commands. Not thread-safe.
+/// Decides which commands of a pipeline are sent in the next round, and builds their requests: usually one sub-batch for each slot. If the
+/// commands of different slots must keep their order too, <see cref="RoundChoice"/> first chooses the commands and the kind of round. The
+/// planner sends nothing, and does not change the commands. Not thread-safe.
 /// <para>A round is a set of requests that are in flight together. A sub-batch is one request with consecutive commands of one slot. A
 /// spanning command has keys in several slots.</para>
 /// </summary>
@@ -29,7 +30,7 @@ namespace Flotilla.Server.Redis.Pipeline;
 internal sealed class RoundPlanner(ClientState client, IShardDirectory shards, IMemoryBudget memory)
 {
     /// <summary>The maximum size of a sub-batch, which is large enough for everything that a pipeline accumulates.</summary>
-    private const int MaxSubBatchBytes = 640 << 10;
+    public const int MaxSubBatchBytes = 640 << 10;
 
     private readonly RoundPlan _plan = new();
     private readonly Dictionary<Slot, SlotState> _slots = [];
@@ -52,12 +53,22 @@ internal sealed class RoundPlanner(ClientState client, IShardDirectory shards, I
         Closed,
     }
 
+    /// <summary>Chooses the rounds of a client that <see cref="ClientState.OrdersSlots"/>.</summary>
+    public RoundChoice Choice { get; } = new(client, shards, memory);
+
     /// <summary>Chooses how a new command is sent at its first attempt.</summary>
     public DispatchKind FirstDispatchOf(in QueuedCommand command)
     {
         if (command.Spans)
         {
-            return DispatchKind.OwnSubBatch;
+            if (!command.Data.IsWrite && command.Keys > ScanRequest.MaxKeys)
+            {
+                return DispatchKind.Transaction; // These are too many keys for an atomic read without locks.
+            }
+
+            return command.Data.Joining != Joining.None && client.HasPermissions(in command)
+                ? DispatchKind.SubBatch
+                : DispatchKind.OwnSubBatch;
         }
 
         var isKeyOfSplitRead = command is { SplitAt: > 0, Data.Joining: Joining.Values };
@@ -78,12 +89,81 @@ internal sealed class RoundPlanner(ClientState client, IShardDirectory shards, I
         _plan.Clear();
         _slots.Clear();
         _plannedBytes = 0;
-        for (var index = 0; index < Math.Min(commands.Length, RedisBatch.MaxCommands); index++)
+        var (kind, length) = commands.Length > 1 && client.OrdersSlots ? Choice.Next(commands) : (RoundKind.BySlot, commands.Length);
+        _plan.Kind = kind;
+        if (kind is RoundKind.Transaction or RoundKind.Reads)
+        {
+            AssignStretch(commands[..length]);
+        }
+        else
+        {
+            AssignBySlot(commands[..Math.Min(length, RedisBatch.MaxCommands)]);
+        }
+
+        BuildRequests(commands);
+        return _plan;
+    }
+
+    /// <summary>Limits the number of commands in the sub-batches of later rounds, until <see cref="EndPipeline"/>.</summary>
+    public void LimitSubBatches(int maxCommands) => _maxSubBatchCommands = Math.Min(_maxSubBatchCommands, maxCommands);
+
+    /// <summary>Lifts the limit of <see cref="LimitSubBatches"/>, and frees the memory that a long pipeline has needed.</summary>
+    public void EndPipeline()
+    {
+        _maxSubBatchCommands = RedisBatch.MaxCommands;
+        Choice.EndPipeline();
+        if (_plan.Trim())
+        {
+            _slots.Clear();
+            _slots.TrimExcess();
+        }
+    }
+
+    // Puts all commands into one transaction, or all reads of a shard into one request.
+    private void AssignStretch(ReadOnlySpan<QueuedCommand> commands)
+    {
+        for (var index = 0; index < commands.Length; index++)
+        {
+            if (commands[index].IsAnswered)
+            {
+                continue;
+            }
+
+            ReadStart? start = _plan.Kind == RoundKind.Reads ? shards.StartOfReads(commands[index].Slot) : null;
+            var request = 0;
+            while (request < _plan.SubBatches.Count && _plan.SubBatchOf(request).Start?.Group != start?.Group)
+            {
+                request++;
+            }
+
+            if (request == _plan.SubBatches.Count)
+            {
+                _plan.SubBatches.Add(new SubBatch { First = index, Start = start });
+            }
+
+            Assign(commands, index, request, memory.BytesOf(in commands[index]));
+        }
+    }
+
+    private void AssignBySlot(ReadOnlySpan<QueuedCommand> commands)
+    {
+        for (var index = 0; index < commands.Length; index++)
         {
             ref readonly var command = ref commands[index];
+            if (_plan.Kind == RoundKind.Leaderless && index > 0 && !command.IsAnswered && !Choice.IsLeaderless(in command))
+            {
+                HoldBackSlotsOf(in command);
+                continue;
+            }
+
             if (command is { Spans: true, IsAnswered: false })
             {
-                PlaceSpanning(in command, index);
+                // In an ordered pipeline, the later reads of an atomic read must not overtake one that was left out.
+                if (!TryPlaceSpanning(in command, index) && _plan.Kind == RoundKind.BySlot)
+                {
+                    break;
+                }
+
                 continue;
             }
 
@@ -101,22 +181,14 @@ internal sealed class RoundPlanner(ClientState client, IShardDirectory shards, I
                 _plannedBytes += bytes;
             }
         }
-
-        BuildRequests(commands);
-        return _plan;
     }
 
-    /// <summary>Limits the number of commands in the sub-batches of later rounds, until <see cref="EndPipeline"/>.</summary>
-    public void LimitSubBatches(int maxCommands) => _maxSubBatchCommands = Math.Min(_maxSubBatchCommands, maxCommands);
-
-    /// <summary>Lifts the limit of <see cref="LimitSubBatches"/>, and frees the memory that a long pipeline has needed.</summary>
-    public void EndPipeline()
+    private void HoldBackSlotsOf(in QueuedCommand command)
     {
-        _maxSubBatchCommands = RedisBatch.MaxCommands;
-        if (_plan.Trim())
+        var keys = command.Positions;
+        for (var i = 0; i < keys.Count; i++)
         {
-            _slots.Clear();
-            _slots.TrimExcess();
+            _slots[Slot.Of(command[keys[i]].Span)] = new SlotState { Use = SlotUse.Closed };
         }
     }
 
@@ -185,7 +257,7 @@ internal sealed class RoundPlanner(ClientState client, IShardDirectory shards, I
     }
 
     // Adds a command with keys in several slots to this round, or leaves it for a later round.
-    private void PlaceSpanning(in QueuedCommand command, int index)
+    private bool TryPlaceSpanning(in QueuedCommand command, int index)
     {
         var slots = command.Data.KeysOf(command.Arguments()).Select(static key => Slot.Of(key.Span)).ToArray();
         var isRead = !command.Data.IsWrite;
@@ -194,7 +266,7 @@ internal sealed class RoundPlanner(ClientState client, IShardDirectory shards, I
         // A write that comes first goes even without memory, so that the round makes progress.
         var isFirstWrite = !isRead && index == 0;
         var isPlaced = false;
-        if (command.Dispatch != DispatchKind.Plain && AreAvailable(slots, isRead))
+        if (!command.RunsByItself && AreAvailable(slots, isRead))
         {
             var hasMemory = bytes == 0 || memory.TryFit(_plannedBytes + bytes);
             if (hasMemory || isFirstWrite)
@@ -218,6 +290,8 @@ internal sealed class RoundPlanner(ClientState client, IShardDirectory shards, I
         {
             _plan.FirstLacksMemory = true;
         }
+
+        return isPlaced;
     }
 
     private int BytesOfSpanning(in QueuedCommand command)
@@ -262,14 +336,16 @@ internal sealed class RoundPlanner(ClientState client, IShardDirectory shards, I
 
     private Command RequestOf(in SubBatch subBatch, in QueuedCommand first)
     {
-        if (subBatch.Count == 1 && PlainRequests.Of(client, shards.CapabilitiesOf(first.Slot), in first) is { } plain)
+        var isOfOneSlot = _plan.Kind is RoundKind.BySlot or RoundKind.Leaderless;
+        if (isOfOneSlot && subBatch.Count == 1 && PlainRequests.Of(client, shards.CapabilitiesOf(first.Slot), in first) is { } plain)
         {
             return plain;
         }
 
         var replyBytes = Math.Max(subBatch.ReplyBytes, RequestMemory.Small / _plan.SubBatches.Count);
-        var head = client.HeadOf(BatchForm.SubBatch, replyBytes) with
+        var head = client.HeadOf(_plan.Kind == RoundKind.Transaction ? BatchForm.Pipeline : BatchForm.SubBatch, replyBytes) with
         {
+            Start = subBatch.Start,
             Permissions = subBatch.HasScripts ? ScriptRequests.PermissionsOf(client) : default,
             ReportsKeys = subBatch.HasScripts && ScriptRequests.AsksForKeys(client, shards.CapabilitiesOf(first.Slot)),
         };

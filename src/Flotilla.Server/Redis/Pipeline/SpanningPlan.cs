@@ -35,12 +35,13 @@ internal sealed class SpanningPlan
     /// be stale.
     /// </summary>
     public static bool Allows(ClientState client, in QueuedCommand command) =>
-        command.Data.MaySpanSlots && command.Keys <= ScanRequest.MaxKeys && client.SpansSlots && client.HasUsualSizes(in command);
+        command.Data.MaySpanSlots && client.SpansSlots && client.HasUsualSizes(in command);
 
     /// <summary>Adds a command. False if the round already has too many keys, or has reads that this read can't join.</summary>
     public bool TryAdd(ClientState client, int index, in QueuedCommand command)
     {
-        if (ReadKeys.Count + _writtenKeys + command.Keys > ScanRequest.MaxKeys)
+        var keysSoFar = ReadKeys.Count + _writtenKeys;
+        if (keysSoFar > 0 && keysSoFar + command.Keys > ScanRequest.MaxKeys)
         {
             return false;
         }

@@ -37,6 +37,9 @@ public sealed class RedisRead : IDataRecords
     private StateMachine? _machine;
     private long _nowMs;
     private bool _hasMetLock;
+    private LogIndex? _start; // The position of the head's ReadStart; null without one, or if it is not from this replica's log.
+    private bool _hasMetChange; // A command has looked up a key that may have changed since _start.
+    private int _unchangedCommands; // The commands before the first such command.
     private int _prefetchedCommands; // The records of the commands before this index were already requested.
 
     // The number and size of the records that the present command has found.
@@ -56,7 +59,8 @@ public sealed class RedisRead : IDataRecords
         Head = batch.Head;
         foreach (var (command, arguments) in batch.Commands)
         {
-            arguments.CopyTo(Add(command, slot, arguments.Length));
+            var ownSlot = Head.Start is null ? slot : Slot.Of(command.KeysOf(arguments).FirstOrDefault().Span);
+            arguments.CopyTo(Add(command, ownSlot, arguments.Length));
         }
     }
 
@@ -119,6 +123,8 @@ public sealed class RedisRead : IDataRecords
         _argumentCount = 0;
         Answered = 0;
         _prefetchedCommands = 0;
+        _hasMetChange = false;
+        _unchangedCommands = 0;
         _machine = null;
         _neededKeys = null;
         IsLong = false;
@@ -138,8 +144,12 @@ public sealed class RedisRead : IDataRecords
     }
 
     /// <summary>Runs the remaining commands. The result is set once the read is <see cref="ReadState.Answered"/>.</summary>
-    internal ReadOutcome Run(StateMachine machine, long atMs, ref int budget, out CommandResult result)
+    /// <remarks>The <c>group</c> of the replica matters only for a <see cref="ReadStart"/>.</remarks>
+    internal ReadOutcome Run(StateMachine machine, long atMs, ref int budget, out CommandResult result, GroupId group = default)
     {
+        // A start beyond the applied entries is from a part of the log that a forced recovery has discarded.
+        _start = Head.Start is { } start && start.Group == group && start.Index <= machine.LastApplied ? start.Index : null;
+        _hasMetChange |= _start is null;
         _machine = machine;
         _nowMs = Math.Max(machine.LogTimeMs, atMs);
         _hasMetLock = false;
@@ -198,12 +208,14 @@ public sealed class RedisRead : IDataRecords
             }
 
             _call.Reply.Keep(_foundRecords);
+            _unchangedCommands += _hasMetChange ? 0 : 1;
         }
 
         // If some commands have replies, the result is those replies, and the caller sends the remaining commands again.
-        result = Answered == 0 && refusal is { } refused
-            ? refused
-            : new(ResultCode.Ok, MissingKeys.MomentOf(machine, _commands[0].Slot), _call.Reply.Kept);
+        var version = Head.Start is { } asked
+            ? ReadStart.Report(asked.Group == group ? machine.LastApplied : LogIndex.Zero, _unchangedCommands)
+            : MissingKeys.MomentOf(machine, _commands[0].Slot);
+        result = Answered == 0 && refusal is { } refused ? refused : new(ResultCode.Ok, version, _call.Reply.Kept);
         return new(ReadState.Answered);
     }
 
@@ -235,6 +247,7 @@ public sealed class RedisRead : IDataRecords
         {
             // If the field has expired during a hold, a script may still renew it.
             _hasMetLock |= expiresAtMs > _machine.Guards.Holds.TimeOf(_commands[Answered].Slot);
+            _hasMetChange = true; // The field may have been alive at the start.
         }
         else if (expiresAtMs <= _nowMs)
         {
@@ -253,8 +266,15 @@ public sealed class RedisRead : IDataRecords
         var lockKey = Head.Prefix.IsEmpty ? key : Head.Prefix;
         _hasMetLock |= _machine!.HoldsUp(lockKey, FirstBlockedAt);
         _hasMetLock |= _machine.Guards.Holds.Any && _machine.Guards.Holds.Keeps(KeyOf(key.Span));
-        if (!TryGet(KeyOf(key.Span), out record) || LogTime.IsExpired(record.ExpiresAtMs, _machine.LogTimeMs))
+        _hasMetChange = _hasMetChange || _machine.History.RecentChanges.MayHaveChanged(KeyOf(key.Span), _start.GetValueOrDefault());
+        if (!TryGet(KeyOf(key.Span), out record))
         {
+            return false;
+        }
+
+        if (LogTime.IsExpired(record.ExpiresAtMs, _machine.LogTimeMs))
+        {
+            _hasMetChange = true; // The record may have been alive at the start.
             return false;
         }
 

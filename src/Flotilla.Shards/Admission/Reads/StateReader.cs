@@ -70,7 +70,7 @@ internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
     public ReadOutcome Run(RedisRead commands, Instant deadline, long atMs, out CommandResult result)
     {
         commands.LacksTurn = LongReads.IsTakenByOther(commands, Now);
-        var outcome = commands.Run(Machine, atMs, ref _budget, out result);
+        var outcome = commands.Run(Machine, atMs, ref _budget, out result, Context.Group);
         if (!commands.LacksTurn)
         {
             LongReads.Ran(commands, deadline, waits: outcome.State == ReadState.AwaitsDisk);

@@ -20,7 +20,8 @@ namespace Flotilla.Shards.Admission.Writes;
 /// <item>A round has one write at least. Once it is full, the next one begins when the whole log up to it is applied.</item>
 /// <item>Below <see cref="FormatLevel.WholeTransactions"/>, a Redis batch that may be truncated begins a round. All earlier writes to its
 /// slot are applied then. So its records show whether it will run to its end, and otherwise it is refused.</item>
-/// <item>A transaction that watches a missing key also begins a round (<see cref="MissingKeys"/>).</item>
+/// <item>A transaction that watches a missing key also waits for the earlier writes to its slots (<see cref="MissingKeys"/>). Such
+/// transactions share a round if their slots differ.</item>
 /// <item>A batch whose records are on disk waits until their sizes are known. Every replica needs them all in memory at once, so it is
 /// refused if they are too large. In the log it would crash the nodes again at each start.</item>
 /// <item>Below <see cref="FormatLevel.EntryLimits"/> an entry has no budget. So it ends after a batch that may copy a collection, however
@@ -40,6 +41,7 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
 
     private readonly Queue<Waiter> _queue = new();
     private readonly Dictionary<Slot, int> _waitingBySlot = [];
+    private readonly HashSet<Slot> _slotsOfRound = [];
     private long _maxBatchBytes = long.MaxValue;
     private int _replicas = 1;
     private long _roundWork;
@@ -105,7 +107,7 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
         var work = WorkOf(in command, write.Script);
         var mayBeTruncated = Raft.Level == FormatLevel.RedisCommands && command.Redis is { Commands.Count: > 1 } batch
             && RedisBatchCost.MayBeCut(batch, Machine.Records, Options.MaxValueBytes);
-        var watchesMissing = command.Redis is { Watched.Count: > 0 } && WatchedMissingKeysOf(command.Redis).Any();
+        var watchesMissing = command.Redis is { Watched.Count: > 0 } && command.Redis.WatchedMissingKeys.Any();
 
         // Once the light writes that are not proposed yet add up to a whole round, any further work counts as heavy.
         var isHeavy = work >= HeavyWork || (work > 0 && _lightWork >= MaxRoundWork);
@@ -142,11 +144,13 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
         if (_roundEnd <= LastApplied)
         {
             _roundWork = 0;
+            _slotsOfRound.Clear();
         }
 
         while (_roundWork < MaxRoundWork && _queue.TryPeek(out var next) && TryPrepare(next))
         {
             LeaveSlots(_queue.Dequeue());
+            _slotsOfRound.UnionWith(next.Slots);
 
             // Each write counts as heavy at least, and with the larger of its estimated work and the work of reading its records.
             var estimatedWork = WorkOf(next.Parsed, next.Script);
@@ -192,8 +196,12 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
         }
     }
 
-    private static IEnumerable<(ReadOnlyMemory<byte> Key, Data.Version Moment)> WatchedMissingKeysOf(DecodedBatch batch) =>
-        batch.Watched.Where(watched => MissingKeys.IsMoment(batch.Head, watched.Version));
+    private static Command MarkAborted(in ParsedCommand transaction)
+    {
+        var batch = transaction.Step?.Share ?? transaction.Command;
+        var aborted = batch with { Value = RedisBatchCodec.MarkAborted(batch.Value.Span) };
+        return transaction.Step is { } step ? (step with { Share = aborted }).ToCommand() : aborted;
+    }
 
     // False if the first write must wait longer: for records from the disk, or for the end of the round.
     private bool TryPrepare(Waiter first)
@@ -208,10 +216,16 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
 
         _roundEnd = null;
 
-        // This write must see all earlier writes applied. So the present round is declared full, and the write begins the next one.
-        if ((first.MayBeCut || first.WatchesMissing) && !first.BeginsRound && !IsAllApplied)
+        // This write must see all earlier writes to its slots applied. So the present round is declared full, and the write begins the next
+        // one. That round also comes after the light writes that have arrived before any of the other waiting writes.
+        var mayFollowUnapplied = !IsAllApplied && (!first.HasAwaitedRound || _slotsOfRound.Overlaps(first.Slots));
+        if ((first.MayBeCut || first.WatchesMissing) && mayFollowUnapplied)
         {
-            first.BeginsRound = true;
+            foreach (var waiter in _queue)
+            {
+                waiter.HasAwaitedRound = true;
+            }
+
             _roundWork = MaxRoundWork;
             return false;
         }
@@ -226,16 +240,15 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
     // may hold an earlier attempt. False if records were requested from the disk.
     private bool TryCheckMissingKeys(Waiter waiter)
     {
-        var missing = WatchedMissingKeysOf(waiter.Parsed.Redis!);
+        var missing = waiter.Parsed.Redis!.WatchedMissingKeys;
         if (!Machine.Store.Fetch(missing.Select(static watched => watched.Key)))
         {
             return false;
         }
 
-        if (missing.Any(watched => Machine.MissingKeys.MayBeWritten(Machine, watched.Key, watched.Moment)))
+        if (missing.Any(watched => Machine.History.MissingKeys.MayBeWritten(Machine, watched.Key, watched.Moment)))
         {
-            var command = waiter.Command;
-            waiter.Parsed = ParsedCommand.Of(command with { Value = RedisBatchCodec.MarkAborted(command.Value.Span) });
+            waiter.Parsed = ParsedCommand.Of(MarkAborted(waiter.Parsed));
         }
 
         return true;
@@ -322,7 +335,8 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
 
         public required bool WatchesMissing { get; init; }
 
-        public bool BeginsRound { get; set; }
+        /// <summary>A round has been declared full since the write arrived.</summary>
+        public bool HasAwaitedRound { get; set; }
 
         /// <summary>The records whose keys the write names; null if their sizes have not mattered so far.</summary>
         public NamedRecords? Named { get; set; }

@@ -18,6 +18,12 @@ public enum BatchForm : byte
 
     /// <summary>No command runs: the leader has found that a watched key was written in the meantime (<c>MissingKeys</c>).</summary>
     Aborted = 3,
+
+    /// <summary>
+    /// A part of a pipeline with keys of several slots, since <see cref="FormatLevel.OrderedPipelines"/>. The commands take effect
+    /// atomically. As in a sub-batch, each has its own version and its own watch events, and its reply says how many records it has found.
+    /// </summary>
+    Pipeline = 4,
 }
 
 /// <summary>The header of a <see cref="RedisBatch"/>: the settings that apply to all its commands.</summary>
@@ -45,4 +51,9 @@ public readonly record struct BatchHead(
     /// leader adds it, and below <see cref="FormatLevel.ScriptGuards"/>.
     /// </summary>
     public ScriptGuard? Guard { get; init; }
+
+    /// <summary>
+    /// For reads that must be ordered with reads at other shards; otherwise null. With it, each command may have a slot of its own.
+    /// </summary>
+    public ReadStart? Start { get; init; }
 }

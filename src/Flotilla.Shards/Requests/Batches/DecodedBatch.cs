@@ -48,19 +48,29 @@ public sealed record DecodedBatch(
     {
         get
         {
-            var levelOfForm = FetchesAsItRuns ? FormatLevel.LargeBatches : RedisBatch.LevelOf(Head.Form);
+            var levelOfForm = Math.Max(RedisBatch.LevelOf(Head.Form), FetchesAsItRuns ? FormatLevel.LargeBatches : FormatLevel.First);
             var levelOfKeys = Head.ReportsKeys ? FormatLevel.ScriptKeys : FormatLevel.First;
             var levelOfNoTouch = Head.IsNoTouch ? FormatLevel.NoTouch : FormatLevel.First;
             var levelOfHead = Math.Max(levelOfForm, Math.Max(levelOfKeys, levelOfNoTouch));
-            return Math.Max(levelOfHead, Commands.Max(static call => call.Command.Level));
+            var levelOfStart = Head.Start is null ? FormatLevel.First : FormatLevel.OrderedPipelines;
+            var watchesMoment = Head.Prefix.IsEmpty && Watched.Count > 0 && WatchedMissingKeys.Any();
+            var levelOfUse = Math.Max(levelOfStart, watchesMoment ? FormatLevel.WatchedMissingKeys : FormatLevel.First);
+            return Math.Max(Math.Max(levelOfHead, levelOfUse), Commands.Max(static call => call.Command.Level));
         }
     }
+
+    /// <summary>The watched keys that were missing at their <c>WATCH</c>, each with its <see cref="WatchMoment"/>.</summary>
+    public IEnumerable<(ReadOnlyMemory<byte> Key, Version Moment)> WatchedMissingKeys =>
+        Watched.Where(watched => WatchMoment.Is(Head, watched.Version));
 
     /// <summary>Whether any command operates on the whole database.</summary>
     public bool HasRange => !Head.Prefix.IsEmpty && Commands.Any(static call => call.Command.IsOfDatabase);
 
     /// <summary>Whether any command also reads keys of its slot that it does not name.</summary>
     public bool ReadsByPattern => Expanded.Any(static call => call.Command.FindPrefixes?.Invoke(call.Arguments).Any() == true);
+
+    /// <summary>The watched keys, and then those of <see cref="Keys"/>. Each step of a transaction needs them several times.</summary>
+    internal List<ReadOnlyMemory<byte>> NamedKeys => field ??= CollectNamedKeys();
 
     /// <summary>The keys of the records that the commands name. One that works on the whole database names its prefix.</summary>
     public IEnumerable<(DataCommand Command, ReadOnlyMemory<byte> Key)> Keys() => KeysOf(Expanded);
@@ -73,15 +83,29 @@ public sealed record DecodedBatch(
     private static bool IsLoadedEarly((DataCommand Command, ReadOnlyMemory<byte>[] Arguments) call, int position) =>
         position < CommandsLoadedEarly || call.Command.KeysAmong(call.Arguments).Count > MaxKeysLoadedLate;
 
+    private List<ReadOnlyMemory<byte>> CollectNamedKeys()
+    {
+        var keys = new List<ReadOnlyMemory<byte>>(Watched.Count + Commands.Count);
+        keys.AddRange(Watched.Select(static watched => watched.Key));
+        keys.AddRange(Keys().Select(static named => named.Key));
+        return keys;
+    }
+
     private IEnumerable<(DataCommand Command, ReadOnlyMemory<byte> Key)> KeysOf(
         IEnumerable<(DataCommand Command, ReadOnlyMemory<byte>[] Arguments)> commands)
     {
         foreach (var (command, arguments) in commands)
         {
-            // For a command on the whole database, an empty key is used, which gives just the database's prefix.
-            foreach (var key in command.IsOfDatabase ? [default] : command.KeysOf(arguments))
+            if (command.IsOfDatabase)
             {
-                yield return (command, RedisDatabase.KeyOf(Head.Prefix, key));
+                yield return (command, Head.Prefix);
+                continue;
+            }
+
+            var keys = command.KeysAmong(arguments);
+            for (var i = 0; i < keys.Count; i++)
+            {
+                yield return (command, RedisDatabase.KeyOf(Head.Prefix, arguments[keys[i]]));
             }
         }
     }

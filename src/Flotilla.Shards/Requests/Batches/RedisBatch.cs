@@ -21,12 +21,14 @@ namespace Flotilla.Shards.Requests.Batches;
 /// replies.</para>
 /// <code>
 /// batch    = [head]   watched:varint   watched × (key:bytes  version)   command …  (1 or more, to the end)
-/// head     = 0:u8  0:u8   form:u8 (BatchForm, not 0)   prefix:bytes   replyBytes:varint   flags:u8   [permissions:bytes]   [guard]
+/// head     = 0:u8  0:u8   form:u8 (BatchForm, not 0)   prefix:bytes   replyBytes:varint   flags:u8   [permissions:bytes]  [start]  [guard]
 ///            since format level 8; flags: 1 = RESP2; 2 = scripts, so permissions follow; 4 = a guard follows (since level 9);
-///            8 = the replies of scripts report their keys; 16 = CLIENT NO-TOUCH (both since level 10)
+///            8 = the replies of scripts report their keys; 16 = CLIENT NO-TOUCH (both since level 10);
+///            32 = a start follows (since level 11)
+/// start    = group:varint   index:varint (ReadStart)
 /// guard    = mark:u64   next:u64   due:varint (ScriptGuard)
 /// command  = arguments:varint   arguments × bytes              the first is the name
-/// replies  = (reply:bytes  [found:varint]) …                   found: only in a sub-batch; a reply is empty if it was not kept
+/// replies  = (reply:bytes  [found:varint]) …                   found: only for pipelines; a reply is empty if it was not kept
 /// </code>
 /// </remarks>
 public static class RedisBatch
@@ -129,10 +131,10 @@ public static class RedisBatch
         return !reply.IsEmpty;
     }
 
-    /// <summary>How many client requests a result answers: more than one only for a sub-batch.</summary>
+    /// <summary>How many client requests a result answers: more than one only for a part of a pipeline.</summary>
     public static int CountOf(in Command command, in CommandResult result)
     {
-        var isAnsweredSubBatch = result.Code == ResultCode.Ok && FormOf(in command) == BatchForm.SubBatch;
+        var isAnsweredSubBatch = result.Code == ResultCode.Ok && FormOf(in command) is BatchForm.SubBatch or BatchForm.Pipeline;
         var replies = isAnsweredSubBatch ? result.Value : default;
         var count = 0;
         while (!replies.IsEmpty && TryTakeReply(ref replies, out _, out _))
@@ -154,6 +156,10 @@ public static class RedisBatch
     /// <summary>Whether a valid batch has scripts. It reads only the head.</summary>
     public static bool HasScripts(in Command batch) => RedisBatchCodec.HeadOf(batch.Value).HasScripts;
 
+    /// <summary>Whether a valid command is a batch of reads with a <see cref="BatchHead.Start"/>. It reads only the head.</summary>
+    public static bool HasStart(in Command command) =>
+        command.Kind == CommandKind.RedisRead && RedisBatchCodec.HeadOf(command.Value).Start is not null;
+
     /// <summary>Whether a valid command has a script, or is a transaction or a step of one. No other command can publish.</summary>
     public static bool IsScriptOrTransaction(in Command command) => command.Kind switch
     {
@@ -163,11 +169,16 @@ public static class RedisBatch
     };
 
     /// <summary>The form of a batch; null for another command.</summary>
-    internal static BatchForm? FormOf(in Command command) =>
+    public static BatchForm? FormOf(in Command command) =>
         command.Kind is CommandKind.RedisBatch or CommandKind.RedisRead ? RedisBatchCodec.FormOf(command.Value.Span) : null;
 
     /// <summary>The lowest format level at which replicas know a form.</summary>
-    internal static int LevelOf(BatchForm form) => form == BatchForm.Earlier ? FormatLevel.RedisCommands : FormatLevel.RedisDatabases;
+    internal static int LevelOf(BatchForm form) => form switch
+    {
+        BatchForm.Earlier => FormatLevel.RedisCommands,
+        BatchForm.Pipeline => FormatLevel.OrderedPipelines,
+        _ => FormatLevel.RedisDatabases,
+    };
 
     /// <summary>
     /// The part of a result's value that is stored for retries. Only the value of a batch without a head can be too long to store in full.

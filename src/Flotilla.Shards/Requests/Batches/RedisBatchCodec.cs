@@ -1,5 +1,6 @@
 using System.Buffers.Binary;
 using Flotilla.Primitives;
+using Flotilla.Raft;
 using Flotilla.Redis;
 using Flotilla.Shards.Requests.Scripting;
 using Version = Flotilla.Data.Version;
@@ -19,6 +20,7 @@ internal static class RedisBatchCodec
     private const int GuardFlag = 4;
     private const int KeysFlag = 8;
     private const int NoTouchFlag = 16;
+    private const int StartFlag = 32;
 
     /// <summary>Reads the form of a batch without decoding the rest.</summary>
     public static BatchForm FormOf(ReadOnlySpan<byte> batch) => batch is [0, 0, var form, ..] ? (BatchForm)form : BatchForm.Earlier;
@@ -87,7 +89,7 @@ internal static class RedisBatchCodec
             watched[i] = (key, version);
         }
 
-        var maxCommands = head.Form is BatchForm.Earlier or BatchForm.SubBatch ? RedisBatch.MaxCommands : LargeBatch.MaxCommands;
+        var maxCommands = head.Form is BatchForm.Transaction or BatchForm.Aborted ? LargeBatch.MaxCommands : RedisBatch.MaxCommands;
         var maxArguments = head.Form == BatchForm.Earlier ? RedisBatch.MaxArguments : LargeBatch.MaxArguments;
         var allArguments = 0;
         var messageCount = 0;
@@ -130,7 +132,8 @@ internal static class RedisBatchCodec
         var settingsBytes = Encoded.BytesSize(head.Prefix.Length) + Encoded.VarintSize((uint)head.ReplyBytes) + sizeof(byte);
         var permissionsBytes = head.HasScripts ? Encoded.BytesSize(head.Permissions.Length) : 0;
         var guardBytes = head.Guard is null ? 0 : (2 * sizeof(ulong)) + Encoded.VarintSize((ulong)head.Guard.DueMs);
-        return throughFormBytes + settingsBytes + permissionsBytes + guardBytes;
+        var startBytes = head.Start is { } start ? Encoded.VarintSize(start.Group.Value) + Encoded.VarintSize(start.Index.Value) : 0;
+        return throughFormBytes + settingsBytes + permissionsBytes + startBytes + guardBytes;
     }
 
     // Returns the position after the head. The buffer is cleared, so the two leading zero bytes need not be written.
@@ -145,11 +148,17 @@ internal static class RedisBatchCodec
         var at = Encoded.WriteBytes(bytes, FormAt + 1, head.Prefix.Span);
         at = Encoded.WriteVarint(bytes, at, (uint)head.ReplyBytes);
         var flags = (head.IsResp2 ? Resp2Flag : 0) | (head.HasScripts ? ScriptsFlag : 0) | (head.Guard is null ? 0 : GuardFlag)
-            | (head.ReportsKeys ? KeysFlag : 0) | (head.IsNoTouch ? NoTouchFlag : 0);
+            | (head.ReportsKeys ? KeysFlag : 0) | (head.IsNoTouch ? NoTouchFlag : 0) | (head.Start is null ? 0 : StartFlag);
         bytes[at++] = (byte)flags;
         if (head.HasScripts)
         {
             at = Encoded.WriteBytes(bytes, at, head.Permissions.Span);
+        }
+
+        if (head.Start is { } start)
+        {
+            at = Encoded.WriteVarint(bytes, at, start.Group.Value);
+            at = Encoded.WriteVarint(bytes, at, start.Index.Value);
         }
 
         return head.Guard is { } guard ? WriteGuard(bytes, at, guard) : at;
@@ -172,17 +181,21 @@ internal static class RedisBatchCodec
         _ = reader.Take(FormAt + 1);
         var prefix = reader.Bytes();
         var replyBytes = reader.Int32(1, RedisBatch.MaxReplyBytes);
-        var flags = reader.Int32(0, Resp2Flag | ScriptsFlag | GuardFlag | KeysFlag | NoTouchFlag);
-        reader.Require(form <= BatchForm.Aborted, "there is no such form of a Redis batch");
+        var flags = reader.Int32(0, Resp2Flag | ScriptsFlag | GuardFlag | KeysFlag | NoTouchFlag | StartFlag);
+        reader.Require(form <= BatchForm.Pipeline, "there is no such form of a Redis batch");
         reader.Require(RedisDatabase.PrefixLength(prefix.Span) == prefix.Length, "there is no such Redis database");
         var hasScripts = (flags & ScriptsFlag) != 0;
         var permissions = hasScripts ? reader.Bytes() : default;
+        ReadStart? start = (flags & StartFlag) != 0
+            ? new ReadStart(new GroupId(reader.Varint(ulong.MaxValue)), new LogIndex(reader.Varint(ulong.MaxValue)))
+            : null;
         var guard = (flags & GuardFlag) != 0 ? new ScriptGuard(reader.UInt64(), reader.UInt64(), (long)reader.Varint(long.MaxValue)) : null;
         return new BatchHead(form, prefix, replyBytes, IsResp2: (flags & Resp2Flag) != 0)
         {
             HasScripts = hasScripts,
             Permissions = permissions,
             Guard = guard,
+            Start = start,
             ReportsKeys = (flags & KeysFlag) != 0,
             IsNoTouch = (flags & NoTouchFlag) != 0,
         };

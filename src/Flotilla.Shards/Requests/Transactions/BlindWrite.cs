@@ -25,7 +25,8 @@ public sealed record BlindWrite(Command Request, IReadOnlyList<ReadOnlyMemory<by
             return null;
         }
 
-        if (RedisBatch.Decode(in request) is not { Watched: [], Commands: [({ Name: "mset" }, var arguments)] })
+        if (RedisBatch.FormOf(in request) == BatchForm.Pipeline
+            || RedisBatch.Decode(in request) is not { Watched: [], Commands: [({ Name: "mset" }, var arguments)] })
         {
             return null;
         }

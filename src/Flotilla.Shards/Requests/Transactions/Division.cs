@@ -14,7 +14,7 @@ public abstract class Division
     /// <summary>Whether a command is a valid atomic batch or Redis transaction with keys of several slots.</summary>
     public static bool IsNeededFor(in Command request)
     {
-        if (request.Kind != CommandKind.Atomic && RedisBatch.FormOf(in request) != BatchForm.Transaction)
+        if (request.Kind != CommandKind.Atomic && RedisBatch.FormOf(in request) is not (BatchForm.Transaction or BatchForm.Pipeline))
         {
             return false;
         }

@@ -22,7 +22,7 @@ internal sealed class RedisDivision : Division
     private readonly ReadOnlyMemory<byte> _anchorKey;
     private readonly Func<ReadOnlyMemory<byte>, int> _shareOf;
     private readonly Dictionary<int, List<ReadOnlyMemory<byte>[]>> _commands = []; // by share
-    private readonly Dictionary<int, Queue<ReadOnlyMemory<byte>>> _replies = []; // by share
+    private readonly Dictionary<int, Queue<(ReadOnlyMemory<byte> Reply, int Found)>> _replies = []; // by share
     private readonly List<int[]> _keySharesByCommand = []; // for each command, the share of each key
     private int _replyBytes;
 
@@ -40,11 +40,23 @@ internal sealed class RedisDivision : Division
             var arguments = isMset ? ReduceIfInvalidMset(given) : given;
 
             // A command without keys goes to share 0.
-            int[] keyShares = [.. command.KeysOf(arguments).Select(shareOf).DefaultIfEmpty(0)];
+            var keys = command.KeysAmong(arguments);
+            var keyShares = new int[Math.Max(1, keys.Count)];
+            for (var i = 0; i < keys.Count; i++)
+            {
+                keyShares[i] = shareOf(arguments[keys[i]]);
+            }
+
             _keySharesByCommand.Add(keyShares);
+            if (!IsSplit(keyShares))
+            {
+                CommandsOf(keyShares[0]).Add(arguments);
+                continue;
+            }
+
             foreach (var share in keyShares.Distinct())
             {
-                CommandsOf(share).Add(IsSplit(keyShares) ? ArgumentsFor(share, arguments, keyShares, command.KeyStep) : arguments);
+                CommandsOf(share).Add(ArgumentsFor(share, arguments, keyShares, command.KeyStep));
             }
         }
 
@@ -61,14 +73,17 @@ internal sealed class RedisDivision : Division
 
     public override bool Publishes => _batch.Publishes;
 
+    // The replies to a pipeline also say how many records each command has found.
+    private bool IsPipeline => _batch.Head.Form == BatchForm.Pipeline;
+
     /// <summary>
     /// Whether a batch may have keys of several slots. It must name all its keys in advance, and each command must either stay within one
     /// slot or be one that can be split by key. A single <c>RENAME</c> or <c>COPY</c> is allowed too (<see cref="CopyDivision"/>).
     /// </summary>
     public static bool Allows(DecodedBatch batch)
     {
-        var isPlainTransaction = batch.Head is { Form: BatchForm.Transaction, Prefix.IsEmpty: true, HasScripts: false };
-        if (!isPlainTransaction || batch.ReadsByPattern)
+        var isTransaction = batch.Head.Form is BatchForm.Transaction or BatchForm.Pipeline;
+        if (!isTransaction || batch.Head is not { Prefix.IsEmpty: true, HasScripts: false } || batch.ReadsByPattern)
         {
             return false;
         }
@@ -84,7 +99,7 @@ internal sealed class RedisDivision : Division
 
     public override CommandResult? Prepared(int number, in CommandResult result)
     {
-        _replies[number] = new(RedisBatch.RepliesOf(in result));
+        _replies[number] = RepliesOf(in result);
         _replyBytes += result.Value.Length;
         if (result.Code != ResultCode.Ok || result.ReasonOfBatch is Reason.NotRun)
         {
@@ -112,12 +127,18 @@ internal sealed class RedisDivision : Division
             return decided;
         }
 
-        _replies[0] = new(RedisBatch.RepliesOf(in decided));
+        _replies[0] = RepliesOf(in decided);
         var joined = new EncodedWriter(_replyBytes + decided.Value.Length);
         foreach (var (i, keyShares) in _keySharesByCommand.Index())
         {
-            var reply = IsSplit(keyShares) ? MergeReplies(_batch.Commands[i].Command.Joining, keyShares) : _replies[keyShares[0]].Dequeue();
+            var (reply, found) = IsSplit(keyShares)
+                ? TakeSplitReply(_batch.Commands[i].Command.Joining, keyShares)
+                : _replies[keyShares[0]].Dequeue();
             joined.Bytes(reply.Span);
+            if (IsPipeline)
+            {
+                joined.Varint((ulong)found);
+            }
         }
 
         return decided with { Value = joined.Written };
@@ -131,7 +152,7 @@ internal sealed class RedisDivision : Division
     internal static ReadOnlyMemory<byte> BodyOf(ReadOnlyMemory<byte> reply) => reply[(reply.Span.IndexOf((byte)'\n') + 1)..];
 
     private static bool CanDivide(DataCommand command, ReadOnlyMemory<byte>[] arguments) =>
-        command.Joining != Joining.None || !HaveSeveralSlots(command.KeysOf(arguments));
+        command.Joining != Joining.None || command.KeysAmong(arguments).Count < 2 || !HaveSeveralSlots(command.KeysOf(arguments));
 
     private static bool IsSplit(int[] keyShares) => keyShares.ContainsAnyExcept(keyShares[0]);
 
@@ -174,10 +195,34 @@ internal sealed class RedisDivision : Division
         return commands;
     }
 
-    // Takes the next reply of each share of a split command, and merges these replies. If a reply is an error, that error is returned.
-    private ReadOnlyMemory<byte> MergeReplies(Joining joining, int[] keyShares)
+    private Queue<(ReadOnlyMemory<byte> Reply, int Found)> RepliesOf(in CommandResult result)
     {
-        var replies = keyShares.Distinct().ToDictionary(static share => share, share => _replies[share].Dequeue());
+        if (!IsPipeline)
+        {
+            return new(RedisBatch.RepliesOf(in result).Select(static reply => (reply, 0)));
+        }
+
+        var replies = new Queue<(ReadOnlyMemory<byte>, int)>();
+        var rest = result.Code == ResultCode.Ok ? result.Value : default;
+        while (RedisBatch.TryTakeReply(ref rest, out var reply, out var found))
+        {
+            replies.Enqueue((reply, found));
+        }
+
+        return replies;
+    }
+
+    // Takes the next reply of each share of a split command.
+    private (ReadOnlyMemory<byte> Reply, int Found) TakeSplitReply(Joining joining, int[] keyShares)
+    {
+        var taken = keyShares.Distinct().ToDictionary(static share => share, share => _replies[share].Dequeue());
+        var replies = taken.ToDictionary(static one => one.Key, static one => one.Value.Reply);
+        return (MergeReplies(joining, keyShares, replies), taken.Values.Sum(static one => one.Found));
+    }
+
+    // Merges the replies of the shares to a split command. If a reply is an error, that error is returned.
+    private static ReadOnlyMemory<byte> MergeReplies(Joining joining, int[] keyShares, Dictionary<int, ReadOnlyMemory<byte>> replies)
+    {
         var joined = new ReplyWriter();
         joined.Begin(int.MaxValue);
         if (replies.Values.FirstOrDefault(static reply => reply.Span[0] == '-') is { IsEmpty: false } error)

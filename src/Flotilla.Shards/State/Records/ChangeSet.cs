@@ -24,6 +24,7 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
     // key's first change), and the value of Bytes before.
     private readonly List<(int Index, int Replaced, long Bytes)> _undo = [];
     private readonly List<Change> _replaced = [];
+    private readonly List<Change> _journal = []; // See EndJournaledCommand.
     private SortedSet<ReadOnlyMemory<byte>>? _sortedWrittenKeys; // Null until a script lists keys.
 
     /// <summary>The number of changed keys.</summary>
@@ -159,6 +160,23 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
         _replaced.Clear();
     }
 
+    /// <summary>
+    /// Adds what a command of a pipeline has done to the visible keys to a journal. The commit then writes the journal in place of the last
+    /// change of each key, so that watchers get every write, in order, and with its own version. Call it before <see cref="ForgetUndo"/>.
+    /// </summary>
+    public void EndJournaledCommand()
+    {
+        // A command may change a key several times. Only its last change counts.
+        var indexes = _undo.Count == 1 ? [_undo[0].Index] : _undo.Select(static undo => undo.Index).Distinct();
+        foreach (var index in indexes)
+        {
+            if (!HiddenRange.Contains(_changes[index].Key.Span))
+            {
+                _journal.Add(_changes[index].Copy() with { IsJournaled = true });
+            }
+        }
+    }
+
     /// <summary>Brings the stored records with a prefix into memory, if they are within the limits.</summary>
     public RangeFetch FetchRange(ReadOnlySpan<byte> prefix, EntryLimits limits)
     {
@@ -190,11 +208,19 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
         return keys;
     }
 
-    /// <summary>Returns the changes in key order. From now on lookups see only the store; call <see cref="Clear"/> next.</summary>
+    /// <summary>
+    /// Returns the changes in key order, and then the journal. From now on lookups see only the store; call <see cref="Clear"/> next.
+    /// </summary>
     public List<Change> Take()
     {
         _keys.Clear();
+        if (_journal.Count > 0)
+        {
+            _changes.RemoveAll(static change => !HiddenRange.Contains(change.Key.Span));
+        }
+
         _changes.Sort(static (a, b) => a.Key.Span.SequenceCompareTo(b.Key.Span));
+        _changes.AddRange(_journal);
         return _changes;
     }
 
@@ -212,7 +238,7 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
         }
 
         _keys.Clear();
-        return visibleCount > 1 ? CollectionsMarshal.AsSpan(Take()) : changes;
+        return visibleCount > 1 || _journal.Count > 0 ? CollectionsMarshal.AsSpan(Take()) : changes;
     }
 
     /// <summary>Drops all changes.</summary>
@@ -223,6 +249,7 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
         _changes.Clear();
         ForgetUndo();
         _sortedWrittenKeys = null;
+        _journal.Clear();
         Events.Clear();
         Messages.Clear();
         Bytes = 0;
@@ -231,6 +258,7 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
             _changes.TrimExcess();
             _undo.TrimExcess();
             _replaced.TrimExcess();
+            _journal.TrimExcess();
             Events.TrimExcess();
         }
     }
@@ -303,7 +331,16 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
         /// </summary>
         public int PageBytes { get; private set; }
 
+        /// <summary>The change is from the journal of a pipeline. It owns its memory, and its record keeps its own version.</summary>
+        public bool IsJournaled { get; init; }
+
         public readonly int Bytes => Math.Max(PageBytes, Value.Length);
+
+        /// <summary>The version to write, if the batch commits with the given one.</summary>
+        public readonly Version VersionAt(in Version commit) => IsJournaled && !IsRemoval ? commit with { Sub = _version.Sub } : commit;
+
+        /// <summary>A change that owns its memory.</summary>
+        public readonly Change Copy() => IsJournaled ? this : this with { Key = Key.ToArray(), Value = Value.ToArray(), PageBytes = 0 };
 
         /// <summary>Makes this the first change of a key. <see cref="Write"/> or <see cref="Remove"/> must follow.</summary>
         public void Begin(ReadOnlyMemory<byte> key, bool isNew, int pageBytes)

@@ -86,7 +86,7 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
         else if (change.WasWritten)
         {
             // The batch created the key and removed it again. Nothing is stored, but a WATCH of the key must still notice the write.
-            machine.MissingKeys.Note(key.Span, version, CurrentEntry);
+            machine.History.MissingKeys.Note(key.Span, version, CurrentEntry);
         }
     }
 
@@ -157,6 +157,7 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
     {
         var (key, value, version, expiryMs) = record;
         NoteWrite(key.Span, origin);
+        machine.History.RecentChanges.Note(key.Span, CurrentEntry);
         if (machine.KeyEvents is { } events)
         {
             NotifyOfPut(events, in record, oldExpiryMs, origin);
@@ -307,8 +308,7 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
         machine.Removals.Note(key, machine.Epochs.State.ModeEpoch);
         if (visibleVersion is { } version)
         {
-            machine.RemovalMarks.Note(key, CurrentEntry);
-            machine.MissingKeys.Note(key, version, CurrentEntry);
+            machine.History.NoteRemoval(key, version, CurrentEntry);
             machine.Events?.Add(cause, key, [], version);
         }
     }

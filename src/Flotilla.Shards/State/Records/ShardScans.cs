@@ -133,6 +133,6 @@ internal static class ShardScans
             return holder.Version;
         }
 
-        return machine.StretchOf(Slot.Of(key.Span)) with { Sub = machine.RemovalMarks.Of(key.Span) };
+        return machine.StretchOf(Slot.Of(key.Span)) with { Sub = machine.History.RemovalMarks.Of(key.Span) };
     }
 }

@@ -19,7 +19,8 @@ namespace Flotilla.Shards.State.Transactions;
 /// part   = attempt  index:varint  logTime:varint  version  due:varint  isPin:u8  source:u8  list of key:bytes  list of change
 ///          [list of overwritten:bytes  subStep:varint]     only if source is 2
 /// source = 0 for an atomic batch, 1 for Redis, 2 for Redis with overwritten values
-/// change = key:bytes  wasWritten:u8  isNew:u8  (0 | 1  value:bytes  expiresAt:varint)
+/// change = key:bytes  wasWritten:u8  isNew:u8  (0 | 1  value:bytes  expiresAt:varint | 2  value:bytes  expiresAt:varint  sub:varint)
+///          2: a write of a pipeline, with the last number of its own version; since FormatLevel.OrderedPipelines
 /// </code>
 /// </remarks>
 /// <param name="Attempt">The attempt that the part belongs to.</param>
@@ -37,6 +38,11 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
     private const byte FromAtomicBatch = 0;
     private const byte FromRedis = 1;
     private const byte FromRedisWithOverwritten = 2;
+
+    // The values of the byte that says what follows in the encoding of a change.
+    private const byte NoRecord = 0;
+    private const byte PlainRecord = 1;
+    private const byte JournaledRecord = 2;
 
     /// <summary>The version that the part's writes get, each with the epoch of its own slot.</summary>
     internal Version Version { get; init; }
@@ -85,14 +91,6 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
         + Overwritten.Sum(static value => (long)value.Length + BytesBesideValue)
         + Changes.Sum(static change => (long)change.Key.Length + (change.Record?.Value.Length ?? 0) + BytesBesideKey);
 
-    /// <summary>A deep copy of a change.</summary>
-    internal static ChangeSet.Change Copy(ChangeSet.Change change)
-    {
-        var key = change.Key.ToArray();
-        Record? record = change.Record is { } written ? new Record(key, written.Value.ToArray(), default, written.ExpiresAtMs) : null;
-        return new(key, record, change.WasWritten, change.IsNew);
-    }
-
     internal static Part Read<T>(ref EncodedReader<T> reader)
         where T : IMalformed
     {
@@ -112,9 +110,14 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
                 var key = from.Bytes();
                 var wasWritten = ReadFlag(ref from);
                 var isNew = ReadFlag(ref from);
-                var hasRecord = ReadFlag(ref from);
-                Record? record = hasRecord ? new Record(key, from.Bytes(), default, from.Ms()) : null;
-                return new ChangeSet.Change(key, record, wasWritten, isNew);
+                var content = from.Int32(NoRecord, JournaledRecord);
+                Record? record = content == NoRecord ? null : new Record(key, from.Bytes(), default, from.Ms());
+                if (content == JournaledRecord)
+                {
+                    record = record!.Value with { Version = Version.None with { Sub = from.Varint(ulong.MaxValue) } };
+                }
+
+                return new ChangeSet.Change(key, record, wasWritten, isNew) { IsJournaled = content == JournaledRecord };
             }),
             Overwritten = source == FromRedisWithOverwritten ? reader.List(static (ref from) => from.Bytes()) : [],
             SubStep = source == FromRedisWithOverwritten ? reader.Varint(ulong.MaxValue) : 0,
@@ -133,11 +136,15 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
         writer.List(Changes, static (to, change) =>
         {
             to.Bytes(change.Key.Span);
-            to.Append([Convert.ToByte(change.WasWritten), Convert.ToByte(change.IsNew), Convert.ToByte(change.Record is not null)]);
+            to.Append([Convert.ToByte(change.WasWritten), Convert.ToByte(change.IsNew), ContentOf(in change)]);
             if (change.Record is { } record)
             {
                 to.Bytes(record.Value.Span);
                 to.Varint((ulong)record.ExpiresAtMs);
+                if (change.IsJournaled)
+                {
+                    to.Varint(record.Version.Sub);
+                }
             }
         });
         if (Overwritten.Length > 0)
@@ -167,6 +174,13 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
 
         return IsOfRedis ? FromRedis : FromAtomicBatch;
     }
+
+    private static byte ContentOf(in ChangeSet.Change change) => change switch
+    {
+        { IsRemoval: true } => NoRecord,
+        { IsJournaled: true } => JournaledRecord,
+        _ => PlainRecord,
+    };
 
     private static bool ReadFlag<T>(ref EncodedReader<T> reader)
         where T : IMalformed => reader.Int32(0, 1) == 1;

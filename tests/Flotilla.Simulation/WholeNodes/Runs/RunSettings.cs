@@ -49,6 +49,9 @@ internal sealed record RunSettings(
     /// <summary>The clients send transactions, and faults strike at their steps.</summary>
     public bool Transacts { get; init; }
 
+    /// <summary>The clients send Redis pipelines over all shards, and check their order.</summary>
+    public bool SendsPipelines { get; init; }
+
     /// <summary>Logs are compacted early, transfers have many small steps, and faults strike at these.</summary>
     public bool StrikesTransfers { get; init; }
 

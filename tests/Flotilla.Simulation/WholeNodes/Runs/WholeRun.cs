@@ -10,6 +10,7 @@ using Flotilla.Simulation.WholeNodes.Clients;
 using Flotilla.Simulation.WholeNodes.Clocks;
 using Flotilla.Simulation.WholeNodes.Fleet;
 using Flotilla.Simulation.WholeNodes.Limits;
+using Flotilla.Simulation.WholeNodes.Pipelines;
 using Flotilla.Simulation.WholeNodes.Placement;
 using Flotilla.Simulation.WholeNodes.Quotas;
 using Flotilla.Simulation.WholeNodes.Recoveries;
@@ -70,6 +71,9 @@ public sealed class WholeRun
 
     /// <summary>A million seeds from this one on lose a majority or all nodes among slot moves, and are recovered or restored.</summary>
     public const ulong FirstRecoverySeed = 19_000_001;
+
+    /// <summary>A million seeds from this one on check the order of Redis pipelines over several shards.</summary>
+    public const ulong FirstPipelineSeed = 20_000_001;
 
     private const double FaultSeconds = 15;
 
@@ -232,9 +236,16 @@ public sealed class WholeRun
         return Claim.WithinAsync(10, () => Array.TrueForAll(clients, static one => one.IsCompleted), "all requests have ended");
     }
 
+    /// <summary>Waits until all nodes of a new cluster know that it has reached a format level.</summary>
+    internal Task AwaitLevelAsync(int level) => Claim.WithinAsync(
+        2,
+        () => Supervisor.Nodes.SelectMany(static node => node.Gateway.Status.Shards).All(shard => shard.Level >= level),
+        $"a new cluster has format level {level}");
+
     /// <summary>Adapts the drawn settings to the kind of run that a seed has.</summary>
     private RunSettings SettingsOf(ulong seed) => seed switch
     {
+        >= FirstPipelineSeed and < FirstPipelineSeed + 1_000_000 => PipelineRun.SettingsOf(Settings),
         >= FirstRecoverySeed and < FirstRecoverySeed + 1_000_000 => RecoveryRun.SettingsOf(seed, Settings),
         >= FirstLoopSeed and < FirstLoopSeed + 1_000_000 => LoopSettingsOf(seed - FirstLoopSeed),
         >= FirstCachingDisasterSeed and < FirstCachingSeed + 1_000_000 => CachingDisasterSettingsOf(seed - FirstCachingDisasterSeed),
@@ -324,6 +335,7 @@ public sealed class WholeRun
 
     private Func<Task>? RunWithOwnFaults() => Settings switch
     {
+        { SendsPipelines: true } => new PipelineRun(this).RunAsync,
         { LosesNodesAmongMoves: true } => new RecoveryRun(this).RunAsync,
         { ClockJump: { } jump } => new ClockRun(this, jump).RunAsync,
         { Rebuild: { } rebuild } => new BootstrapRun(this, rebuild).RunAsync,
@@ -348,11 +360,6 @@ public sealed class WholeRun
             await AwaitLevelAsync(Settings.Rebuild?.FirstLevel ?? FormatLevel.Newest);
         }
     }
-
-    private Task AwaitLevelAsync(int level) => Claim.WithinAsync(
-        2,
-        () => Supervisor.Nodes.SelectMany(static node => node.Gateway.Status.Shards).All(shard => shard.Level >= level),
-        $"a new cluster has format level {level}");
 
     private async Task ServeTransactionsAsync()
     {

@@ -143,7 +143,8 @@ internal sealed class NodeListeners(
     /// <summary>Opens the RPC listener, for other nodes and gRPC clients.</summary>
     public async Task ListenRpcAsync(RpcServices services, CancellationToken cancellation)
     {
-        _rpc = await Ports.ListenAsync(options, services, loops, loggers, cancellation);
+        _rpc = await Ports.ListenAsync(
+            options, services, loops, loggers, disconnect => new UnsentBytes(_requestMemory, disconnect), cancellation);
         Rpc = options.Rpc with { Port = _rpc.Port };
         var check = new AddressCheck(loggers.CreateLogger("Flotilla.Node"), Machine.Current.ResolveAsync);
         await check.CheckAsync(options, Reachable(Http), Reachable(Rpc), cancellation);

@@ -1,5 +1,6 @@
 using System.Net.Sockets;
 using Flotilla.Contracts;
+using Flotilla.Machines.Connections;
 using Flotilla.Machines.Sockets;
 using Flotilla.Node;
 using Flotilla.Wire.Rpc;
@@ -14,12 +15,13 @@ internal static class Ports
     /// <summary>Opens the RPC listener.</summary>
     /// <exception cref="NodeFailedException">The address can't be used; the message says why and what to do.</exception>
     public static async Task<RpcListener> ListenAsync(
-        NodeOptions options, RpcServices services, EventLoops loops, ILoggerFactory loggers, CancellationToken cancellation)
+        NodeOptions options, RpcServices services, EventLoops loops, ILoggerFactory loggers, CountUnsent? countUnsent,
+        CancellationToken cancellation)
     {
         try
         {
             return await RpcListener.StartAsync(
-                options.Rpc, services, loggers, options.Credentials, loops: loops, cancellation: cancellation);
+                options.Rpc, services, loggers, options.Credentials, loops: loops, countUnsent: countUnsent, cancellation: cancellation);
         }
         catch (Exception e) when (e is IOException or SocketException)
         {
@@ -33,6 +35,6 @@ internal static class Ports
     /// <exception cref="NodeFailedException">The port can't be used; the message says why and what to do.</exception>
     public static async Task TryAsync(NodeOptions options, EventLoops loops, ILoggerFactory loggers, CancellationToken cancellation)
     {
-        await using var rpc = await ListenAsync(options, new RpcServices(loggers), loops, loggers, cancellation);
+        await using var rpc = await ListenAsync(options, new RpcServices(loggers), loops, loggers, countUnsent: null, cancellation);
     }
 }

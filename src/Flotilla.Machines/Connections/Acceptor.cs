@@ -19,6 +19,12 @@ namespace Flotilla.Machines.Connections;
 public sealed class Acceptor(IPEndPoint address, ConnectionLimit limit, Func<TcpSocket, bool>? take = null, bool listensLater = false)
     : IDisposable
 {
+    /// <summary>
+    /// The unsent bytes that the kernel may keep for a client that does not read. By default it keeps megabytes, and a few hundred stalled
+    /// clients would use more memory than the process itself.
+    /// </summary>
+    public const int MaxUnsentBytes = 32 << 10;
+
     private static readonly TimeSpan PauseWithoutDescriptors = TimeSpan.FromMilliseconds(100);
 
     private readonly ListeningSocket _listening = listensLater
@@ -96,6 +102,7 @@ public sealed class Acceptor(IPEndPoint address, ConnectionLimit limit, Func<Tcp
 
             if (limit.TryMakeRoom())
             {
+                accepted.LimitUnsentBytes(MaxUnsentBytes);
                 return begin(accepted);
             }
         }

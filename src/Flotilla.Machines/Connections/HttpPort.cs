@@ -25,12 +25,19 @@ public sealed record HttpPort(
     /// <summary>Called first with each connection and its first bytes; returns true to take the connection over.</summary>
     public Func<TcpSocket, bool>? Take { get; init; }
 
+    /// <summary>Counts the memory of connections whose clients do not read; null if nothing does.</summary>
+    public CountUnsent? CountUnsent { get; init; }
+
     /// <summary>
     /// Cancelled when the listener begins to drain, some time before it stops. From then on each response closes its connection. The
     /// shutdown waits for the connections that are accepted during the drain.
     /// </summary>
     public CancellationToken Leaving { get; init; }
 }
+
+/// <summary>Called when a send has to wait for its client. The result is disposed of when the send has ended.</summary>
+/// <param name="disconnect">Closes the connection. Any thread may call it.</param>
+public delegate IDisposable CountUnsent(Action disconnect);
 
 /// <summary>An open <see cref="HttpPort"/>.</summary>
 public interface IHttpListener

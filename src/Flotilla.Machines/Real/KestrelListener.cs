@@ -56,8 +56,12 @@ internal sealed class KestrelListener(KestrelServer server) : IHttpListener
 
     private static IConnectionListenerFactory TransportOf(HttpPort port)
     {
-        var transport =
-            new LimitedTransport(port.Connections, port.Loops, port.Take) { HasTls = port.Tls is not null, IsShared = port.IsHttp2 };
+        var transport = new LimitedTransport(port.Connections, port.Loops, port.Take)
+        {
+            HasTls = port.Tls is not null,
+            IsShared = port.IsHttp2,
+            CountUnsent = port.CountUnsent,
+        };
         return port.Leaving.CanBeCanceled ? new LeavingTransport(transport, port.Leaving) : transport;
     }
 

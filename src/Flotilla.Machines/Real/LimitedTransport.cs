@@ -19,6 +19,9 @@ public sealed class LimitedTransport(ConnectionLimit limit, EventLoops loops, Fu
     /// <summary>Many requests share a connection, as in HTTP/2.</summary>
     public bool IsShared { get; init; }
 
+    /// <inheritdoc cref="HttpPort.CountUnsent"/>
+    public CountUnsent? CountUnsent { get; init; }
+
     /// <inheritdoc/>
     public ValueTask<IConnectionListener> BindAsync(EndPoint endpoint, CancellationToken cancellationToken = default)
     {
@@ -34,12 +37,11 @@ public sealed class LimitedTransport(ConnectionLimit limit, EventLoops loops, Fu
 
     private LoopConnection Begin(TcpSocket accepted)
     {
-        var connection = new LoopConnection(accepted, loops.Next(), IsShared);
+        var connection = new LoopConnection(accepted, loops.Next(), IsShared) { CountUnsent = CountUnsent };
         var counted = limit.Add(
             () => connection.Abort(new ConnectionAbortedException("The connection was idle, and another one needed its place.")),
             connection.ConnectionClosed);
         connection.Features.Set(counted);
-        connection.Features.Set(accepted);
         if (!HasTls)
         {
             connection.Begin(connection.Socket);

@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.IO.Pipelines;
+using Flotilla.Machines.Connections;
 using Flotilla.Machines.Sockets;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Http.Features;
@@ -45,6 +46,9 @@ internal sealed class LoopConnection : ConnectionContext
     /// <summary>The socket, for a handshake before <see cref="Begin"/>.</summary>
     public LoopSocket Socket { get; }
 
+    /// <inheritdoc cref="HttpPort.CountUnsent"/>
+    public CountUnsent? CountUnsent { get; init; }
+
     /// <inheritdoc/>
     public override string ConnectionId { get; set; } = $"{Interlocked.Increment(ref _lastId)}";
 
@@ -77,6 +81,8 @@ internal sealed class LoopConnection : ConnectionContext
 
     private static PipeOptions Options(PipeScheduler reader, int maxBytes) => new(
         readerScheduler: reader, pauseWriterThreshold: maxBytes, resumeWriterThreshold: maxBytes / 2, useSynchronizationContext: false);
+
+    private void AbortStalled() => Abort(new ConnectionAbortedException("The client does not read, and its memory is needed."));
 
     private void AbortOnce(ConnectionAbortedException reason, Action close)
     {
@@ -139,7 +145,9 @@ internal sealed class LoopConnection : ConnectionContext
                     var needsNoCopy = unsent.IsSingleSegment || unsent.First.Length >= LargeBufferBytes;
                     using var joined = needsNoCopy ? null : MemoryPool<byte>.Shared.Rent((int)Math.Min(unsent.Length, LargeBufferBytes));
                     var chunk = joined is null ? unsent.First : Join(unsent, joined.Memory);
-                    await stream.WriteAsync(chunk, CancellationToken.None);
+                    var sending = stream.WriteAsync(chunk, CancellationToken.None);
+                    using var counted = sending.IsCompleted ? null : CountUnsent?.Invoke(AbortStalled);
+                    await sending;
                     unsent = unsent.Slice(chunk.Length);
                 }
 

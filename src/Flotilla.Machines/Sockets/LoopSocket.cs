@@ -33,6 +33,7 @@ public sealed class LoopSocket : ConnectionStream
     private bool _isLight;
     private volatile bool _hasEnded; // No event will follow, so reads must not wait for one.
     private volatile bool _isAborted;
+    private volatile bool _isWriteUnfinished;
 
     internal LoopSocket(EventLoop loop, TcpSocket socket, long number, bool isUrgent)
     {
@@ -204,12 +205,15 @@ public sealed class LoopSocket : ConnectionStream
     {
         Abort();
         _loop.Remove(_socket, this);
-        _socket.Dispose();
+
+        // After a normal close, the kernel would keep trying to deliver the beginning of that write to a peer that does not read.
+        _socket.Close(resets: _isWriteUnfinished);
         base.Dispose(disposing);
     }
 
     private async ValueTask WriteRestAsync(ReadOnlyMemory<byte> unsent)
     {
+        _isWriteUnfinished = true;
         while (!unsent.IsEmpty)
         {
             var sent = Send(unsent.Span);
@@ -219,6 +223,8 @@ public sealed class LoopSocket : ConnectionStream
                 _ = await WaitForSpaceAsync();
             }
         }
+
+        _isWriteUnfinished = false;
     }
 
     [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]

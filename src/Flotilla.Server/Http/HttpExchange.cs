@@ -5,7 +5,6 @@ using System.Text.Json;
 using System.Text.Json.Serialization.Metadata;
 using Flotilla.Contracts.Http;
 using Flotilla.Machines.Connections;
-using Flotilla.Machines.Sockets;
 using Flotilla.Node;
 using Flotilla.Node.Access;
 using Microsoft.AspNetCore.Http;
@@ -238,9 +237,6 @@ internal sealed class HttpExchange
         await output.StartAsync();
         return output.Writer;
     }
-
-    /// <inheritdoc cref="TcpSocket.LimitUnsentBytes"/>
-    public void LimitUnsentBytes(int bytes) => _features.Get<TcpSocket>()?.LimitUnsentBytes(bytes);
 
     /// <summary>Aborts the connection, so that the client does not mistake a partial response for a complete one.</summary>
     public void Abort() => _features.Get<IHttpRequestLifetimeFeature>()?.Abort();

@@ -5,6 +5,7 @@ using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
 using Flotilla.Machines.Connections;
 using Flotilla.Node;
+using Flotilla.Node.Replicas.Memory;
 using Flotilla.Node.Operations.Meters;
 using Flotilla.Server.Metrics;
 using Microsoft.AspNetCore.Server.Kestrel.Core;
@@ -116,6 +117,7 @@ public sealed class HttpServer : IAsyncDisposable
             Tls = _options.Credentials is { } credentials
                 ? new TlsConnections(credentials, SslApplicationProtocol.Http11, _loggers.CreateLogger<HttpServer>())
                 : null,
+            CountUnsent = disconnect => new UnsentBytes(_options.Memory, disconnect),
             Leaving = _stopping.Token,
         };
         try

@@ -25,7 +25,7 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
     private const int FlushBytes = 32 << 10;
 
     /// <summary>About how many bytes the buffers of a connection hold while its client does not read.</summary>
-    private const int UnsentBytes = 96 << 10;
+    private const int BufferedBytes = 96 << 10;
 
     /// <summary>
     /// True if the client is a browser's <c>EventSource</c>. It gives up for good on any status but 200, and connects again after
@@ -158,9 +158,6 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
             await using var stream = opening.Stream;
             exchange.ResponseHeaders.CacheControl = "no-store";
             exchange.ResponseHeaders["X-Accel-Buffering"] = "no";
-
-            // The kernel would keep megabytes for each stalled client. Thousands of them would use up the memory of all its TCP sockets.
-            exchange.LimitUnsentBytes(FlushBytes);
             output = await exchange.Begin(200, "text/event-stream");
             output.Write("retry: 500\n"u8);
             if (await Send(exchange, stream, form, output, ended.Token) && !exchange.ClientIsGone)
@@ -255,7 +252,7 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
             return !(await flushing).IsCompleted;
         }
 
-        if (!exchange.Permit.TryHold(UnsentBytes, isForWatch: true))
+        if (!exchange.Permit.TryHold(BufferedBytes, isForWatch: true))
         {
             exchange.Abort();
         }

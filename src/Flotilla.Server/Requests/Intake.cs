@@ -51,7 +51,7 @@ internal sealed class Intake(RequestLimits limits)
                 return true;
             }
 
-            var isReserved = isForWatch ? memory.TryTakeForWatch(bytes - Bytes) : memory.TryTake(bytes - Bytes);
+            var isReserved = isForWatch ? memory.TryTakeForStalled(bytes - Bytes) : memory.TryTake(bytes - Bytes);
             if (isReserved)
             {
                 Bytes = bytes;

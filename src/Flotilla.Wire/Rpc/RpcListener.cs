@@ -44,6 +44,7 @@ public sealed class RpcListener : IAsyncDisposable
     /// <param name="credentials">What the server shows and trusts; null for no TLS.</param>
     /// <param name="maxConnections">How many connections it may have, if this process may open enough files.</param>
     /// <param name="loops">The loops for the sockets; null for the shared ones.</param>
+    /// <param name="countUnsent">Counts the memory of connections whose clients do not read; null if nothing does.</param>
     /// <param name="cancellation">Cancels the start.</param>
     /// <exception cref="IOException">The port is in use.</exception>
     /// <exception cref="System.Net.Sockets.SocketException">The name is unknown, or the address does not belong to this
@@ -55,6 +56,7 @@ public sealed class RpcListener : IAsyncDisposable
         Credentials? credentials = null,
         int maxConnections = RpcKestrel.MaxConnections,
         EventLoops? loops = null,
+        CountUnsent? countUnsent = null,
         CancellationToken cancellation = default)
     {
         ArgumentNullException.ThrowIfNull(services);
@@ -68,6 +70,7 @@ public sealed class RpcListener : IAsyncDisposable
         var port = new HttpPort(address, limit, loops, RpcKestrel.Configure, loggers)
         {
             IsHttp2 = true,
+            CountUnsent = countUnsent,
             Tls = credentials is null ? null : new TlsConnections(credentials, SslApplicationProtocol.Http2, log),
 
             // Streams of other nodes, and HTTP/1.1 requests that were sent here by mistake, are taken over before Kestrel sees them.

@@ -115,6 +115,42 @@ public sealed class BacklogTests : IAsyncDisposable
         await Claim.WithinAsync(0.01, () => _server.Subscribers.WaitingBytes == 0, "the memory is free");
     }
 
+    [SimulatedFact(Seeds = "1")]
+    public async Task The_unsent_bytes_of_stalled_subscribers_count_as_memory_and_those_beyond_the_limit_are_disconnected()
+    {
+        var memory = await StartAsync(2);
+        for (var i = 0; i < 30; i++)
+        {
+            await ConnectAsync("SUBSCRIBE news");
+        }
+
+        Assert.Equal(30, Give(Long, ISubscribers.Released));
+        await Claim.PassAsync(0.9);
+        Assert.Equal(30, _server.Clients.Count);
+        await Claim.PassAsync(0.2);
+        Assert.InRange(_server.Clients.Count, 1, 24);
+        Assert.InRange(memory.Held, _server.Clients.Count * (64 << 10), memory.MaxBytes);
+
+        _clients.ForEach(static client => client.Dispose());
+        await Claim.WithinAsync(0.1, () => memory.Held == 0, "the memory is free");
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_large_read_waits_for_answers_that_are_being_read_but_not_for_stalled_ones()
+    {
+        await StartAsync(8);
+        var memory = new RequestMemory(8 * MiB);
+        memory.Take(5 * MiB);
+        using var unread = memory.AwaitClient(static () => 5 * MiB, static () => { });
+        var turn = memory.BeginPageAsync().AsTask();
+        await Claim.PassAsync(1.9);
+        Assert.False(turn.IsCompleted);
+        await Claim.PassAsync(0.2);
+        Assert.True(turn.IsCompleted);
+        (await turn)!.Dispose();
+        Assert.True(memory.BeginPageAsync().AsTask().IsCompleted);
+    }
+
     [Fact]
     public async Task A_long_message_counts_once_however_many_subscribers_it_has()
     {

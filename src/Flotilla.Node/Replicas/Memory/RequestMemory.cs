@@ -20,6 +20,7 @@ public sealed class RequestMemory(long maxBytes, TimeProvider? clock = null)
     private const long PageBytes = 4 << 20;
 
     private const int MaxConcurrentPages = 64;
+    private const int DrainPollMs = 1;
 
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
 
@@ -52,6 +53,7 @@ public sealed class RequestMemory(long maxBytes, TimeProvider? clock = null)
         await permit.Within(Timeout, cancellation).Quietly();
         if (permit.IsCompleted)
         {
+            await LetAnswersDrainAsync();
             return new PagePermit(_pagePermits);
         }
 
@@ -77,10 +79,10 @@ public sealed class RequestMemory(long maxBytes, TimeProvider? clock = null)
     public bool TryTakeForAnswer(long bytes) => TryTake(bytes, maxBytes, StalledForDisconnect);
 
     /// <summary>
-    /// Like <see cref="TryTakeForAnswer"/>, but leaves a quarter of the memory to requests. Thousands of watches may stall at the same
+    /// Like <see cref="TryTakeForAnswer"/>, but leaves a quarter of the memory to requests. Thousands of clients may stall at the same
     /// moment, and must not get writes refused.
     /// </summary>
-    public bool TryTakeForWatch(long bytes) => TryTake(bytes, maxBytes / 4 * 3, StalledForDisconnect);
+    public bool TryTakeForStalled(long bytes) => TryTake(bytes, maxBytes / 4 * 3, StalledForDisconnect);
 
     /// <summary>Reserves bytes even beyond the limit, for an answer whose memory was promised before its request ran.</summary>
     public void Take(long bytes) => Interlocked.Add(ref _held, bytes);
@@ -103,6 +105,27 @@ public sealed class RequestMemory(long maxBytes, TimeProvider? clock = null)
 
     /// <summary>Returns reserved bytes.</summary>
     public void Return(long bytes) => Interlocked.Add(ref _held, -bytes);
+
+    /// <summary>
+    /// Waits while memory is short because clients are still reading their answers. The kernel takes only a small part of an answer, so
+    /// more pages would pile up here until those clients are disconnected. Clients that have stalled are not waited for.
+    /// </summary>
+    private async ValueTask LetAnswersDrainAsync()
+    {
+        var began = Machine.Current.GetTimestamp();
+        while (Held > maxBytes / 2 && HasRecentAnswer() && Machine.Current.GetElapsedTime(began) < StalledForRefusal)
+        {
+            await Machine.Current.Delay(DrainPollMs);
+        }
+    }
+
+    private bool HasRecentAnswer()
+    {
+        lock (_gate)
+        {
+            return _unread.Last is { Value: var newest } && _clock.GetElapsedTime(newest.Since) < StalledForRefusal;
+        }
+    }
 
     private bool TryTake(long bytes, long limit, TimeSpan minUnreadTime)
     {

@@ -306,9 +306,9 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     private async ValueTask WaitForClientAsync(Task sending, long replyBytes, bool isReserved)
     {
         ReturnPlace();
+        replyBytes = Math.Max(0, replyBytes - ReservedBytes());
         if (isReserved)
         {
-            replyBytes = Math.Max(0, replyBytes - ReservedBytes());
             memory.Take(replyBytes);
         }
         else if (replyBytes > 0 && !memory.TryTakeForAnswer(replyBytes))
@@ -324,6 +324,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
             using var slowReader = isReserved
                 ? null
                 : memory.AwaitClient(() => replyBytes + _heldBytes + ReservedBytes(), Abort, IsSpared);
+            using var inKernel = isReserved ? null : new UnsentBytes(memory, Abort, IsSpared);
             while (TryHoldReadAhead(replyBytes))
             {
                 var read = EnsureBackgroundRead();

@@ -1,6 +1,8 @@
 using Flotilla.Data;
+using Flotilla.Primitives;
 using Flotilla.Redis.Collections;
 using Flotilla.Redis.Elements;
+using Page = Flotilla.Redis.Collections.Page;
 
 namespace Flotilla.Redis.Hashes;
 
@@ -8,12 +10,13 @@ namespace Flotilla.Redis.Hashes;
 /// A Redis hash during one command, in either of its two storage forms. Exactly one of <c>small</c> and <c>large</c> is set.
 /// <para>A hash is stored as one value (a <see cref="HashValue"/>) while it fits into the size limit of values, because other protocols can
 /// then show it as JSON. Beyond that limit it becomes a B+tree (a <see cref="Collection"/>). It is converted back once it has shrunk to
-/// three quarters of the limit. A hash of any size is a B+tree while some of its fields have a TTL.</para>
+/// three quarters of the limit. A hash of any size becomes a B+tree when a field gets a TTL, and stays one unless it fits into a
+/// page.</para>
 /// <para>Expired fields may still be stored. All members of this type treat them as missing.</para>
 /// </summary>
 internal readonly struct Hash(DataRun call, HashValue? small, Collection? large, long expiresAtMs)
 {
-    private readonly long _storedBytes = small?.EncodedBytes ?? 0;
+    private readonly long _storedBytes = small?.EncodedBytes ?? BytesAsValue(large!);
 
     /// <summary>The collection that stores a large hash; null if the hash is stored as one value.</summary>
     public Collection? Large => large;
@@ -186,6 +189,9 @@ internal readonly struct Hash(DataRun call, HashValue? small, Collection? large,
         return true;
     }
 
+    // For a tree without TTLs. It stores a 4-byte hash before each name, which a single value does not need.
+    private static long BytesAsValue(Collection tree) => tree.Bytes - (tree.Count * sizeof(uint));
+
     private bool HasExpired(byte[] key) => Expiries?.HasExpired(key) == true;
 
     // Draws stored fields until enough of them are live.
@@ -227,9 +233,10 @@ internal readonly struct Hash(DataRun call, HashValue? small, Collection? large,
             return;
         }
 
-        // The tree stores a 4-byte hash before each name, which a single value does not need.
-        var bytesAsValue = collection.Bytes - (Count * sizeof(uint));
-        if (Count > 0 && bytesAsValue <= call.Writable.MaxValueBytes / 4 * 3)
+        // A conversion rewrites the whole hash. Clients refresh a field with HSET and HEXPIRE, which must not convert it back and forth.
+        var maxBytes = call.Writable.MaxValueBytes / 4 * 3;
+        var isTreeForTtls = call.Records.Level >= FormatLevel.FieldExpiry && (Expiries is not null || _storedBytes <= maxBytes);
+        if (Count > 0 && BytesAsValue(collection) <= (isTreeForTtls ? Math.Min(maxBytes, Page.FullBytes) : maxBytes))
         {
             var value = HashValue.Encode(Fields);
             _ = call.Create(1, RecordType.Hash); // Drops the pages and their changes.

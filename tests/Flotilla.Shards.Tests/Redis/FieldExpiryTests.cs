@@ -183,6 +183,22 @@ public sealed class FieldExpiryTests
         Assert.Equal(4999, Root.Read(Replicas.Warm.Get(B("{redis:1}h")).Value)!.Value.Length);
     }
 
+    [Fact]
+    public void A_hash_that_loses_its_last_TTL_is_rewritten_only_if_it_fits_into_a_page()
+    {
+        _ = Replicas.Run($"HSET h {string.Join(' ', Enumerable.Range(0, 500).Select(static number => $"f{number} {number}"))}");
+        _ = Replicas.Run("HEXPIRE h 100 FIELDS 1 f7");
+        var id = Root.Read(Replicas.Warm.Get(B("{redis:1}h")).Value)!.Value.Id.ToArray();
+        foreach (var command in new[] { "HSET h f7 new", "HSET h f8 new", "HEXPIRE h 100 FIELDS 1 f7", "HPERSIST h FIELDS 1 f7" })
+        {
+            _ = Replicas.Run(command);
+            Assert.Equal(id, Root.Read(Replicas.Warm.Get(B("{redis:1}h")).Value)!.Value.Id.ToArray());
+        }
+
+        _ = Replicas.Run($"HDEL h {string.Join(' ', Enumerable.Range(10, 490).Select(static number => $"f{number}"))}");
+        Assert.Equal(10, HashValue.Read(Replicas.Warm.Get(B("{redis:1}h")).Value)!.Count);
+    }
+
     private void Fill(string key, int fields, string expiry)
     {
         foreach (var chunk in Enumerable.Range(0, fields).Chunk(1000))

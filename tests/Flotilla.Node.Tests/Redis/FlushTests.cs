@@ -41,6 +41,30 @@ public sealed class FlushTests
         Assert.Equal("+OK :0", await client.ExchangeAsync("FLUSHDB, DBSIZE"));
     }
 
+    // The key moves between the first and the last page of a listing.
+    [SimulatedTheory(Seeds = "1")]
+    [InlineData("KEYS *"), InlineData("FLUSHALL")]
+    public async Task In_an_unsharded_database_a_key_that_is_being_renamed_is_not_missed(string command)
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        using var client = await cluster.RedisToAsync(0);
+        using var writer = await cluster.RedisToAsync(1);
+        Assert.Equal("+OK +OK", $"{await client.ExchangeAsync("SELECT 1")} {await writer.ExchangeAsync("SELECT 1")}");
+        for (var round = 0; round < 4; round++)
+        {
+            _ = await writer.CallAsync("EVAL", "for i = 1, 2500 do redis.call('set', 'k' .. i, 1) end redis.call('set', 'a', 1)", "0");
+            _ = await writer.ExchangeAsync(round % 2 == 0 ? "DEL z" : "RENAME a z");
+            var running = client.ExchangeAsync(command);
+            for (var renames = round; !running.IsCompleted; renames++)
+            {
+                _ = await writer.ExchangeAsync(renames % 2 == 0 ? "RENAME a z" : "RENAME z a");
+            }
+
+            var keys = command == "FLUSHALL" ? await writer.CallAsync("KEYS", "*") : await running;
+            Assert.Equal(command == "FLUSHALL" ? 0 : 2501, keys.Count('$'));
+        }
+    }
+
     [SimulatedFact(Seeds = "1")]
     public async Task A_flush_in_batches_leaves_no_old_content_in_keys_that_are_written_meanwhile_and_skips_a_new_lock()
     {

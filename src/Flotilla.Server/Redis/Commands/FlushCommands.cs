@@ -18,10 +18,9 @@ namespace Flotilla.Server.Redis.Commands;
 /// </summary>
 internal static class FlushCommands
 {
-    /// <summary>The most keys of an atomic flush. All writes to the database wait while it runs.</summary>
-    private const int MaxKeysAtOnce = 100_000;
+    private const string Partly = "UNCERTAIN only some of the keys were deleted: ";
 
-    private static readonly DataCommand FlushDatabase = DataCommand.Find("flushdb"u8)!;
+    private static readonly ReadOnlyMemory<byte>[] Flush = ["flushdb"u8.ToArray()];
 
     public static RedisCommand[] All { get; } =
     [
@@ -41,7 +40,7 @@ internal static class FlushCommands
 
         var isAll = RespArguments.Is(command[0], "flushall");
         var error = !isAll && client.State.Database is not null
-            ? await FlushUnshardedAsync(client, command[0])
+            ? await FlushUnshardedAsync(client)
             : await FlushBesideApplicationsAsync(client, isAll);
         await (error is null ? client.ReplyOk() : client.Fail(error));
     }
@@ -50,19 +49,38 @@ internal static class FlushCommands
     private static async ValueTask<string?> FlushBesideApplicationsAsync(RedisClient client, bool isAll)
     {
         var name = isAll ? "flushall" : "flushdb";
-        var databases = ToFlush(client, isAll);
-        foreach (var database in databases)
+        var withKeys = new List<RedisDatabase?>();
+        foreach (var database in ToFlush(client, isAll))
         {
             // A cluster client sends the flush to every master. Each master searches all slots, so that all of them refuse.
             var everywhere = new Listing(client, database, default, isWrite: true) { Slots = null };
-            if (await everywhere.ForEachPageAsync(page => new(RefusalOf(name, page))) is { } error)
+            var hasKeys = false;
+            var refusal = await everywhere.ForEachPageAsync(page =>
             {
-                return error;
+                hasKeys = true;
+                return new(RefusalOf(name, page));
+            });
+            if (refusal is not null)
+            {
+                return refusal;
+            }
+
+            if (hasKeys)
+            {
+                withKeys.Add(database);
             }
         }
 
         client.NoteFlush(name);
-        return await DeleteInBatchesAsync(client, databases, static record => ApplicationRecords.KindOf(in record) is null);
+        foreach (var (flushed, database) in withKeys.Index())
+        {
+            if (await EmptyAsync(client, database, static record => ApplicationRecords.KindOf(in record) is null) is { } error)
+            {
+                return flushed > 0 && !error.StartsWith(Partly, StringComparison.Ordinal) ? Partly + error : error;
+            }
+        }
+
+        return null;
     }
 
     private static string? RefusalOf(string name, IReadOnlyList<Record> page)
@@ -73,7 +91,7 @@ internal static class FlushCommands
             {
                 return $"ERR {name.ToUpperInvariant()} has deleted nothing, because the key '{Encoding.UTF8.GetString(record.Key.Span)}' "
                     + $"belongs to {kind} of a .NET application. Give this client a database of its own (SELECT 1, or --resp-database) "
-                    + "and use FLUSHDB there, or delete its keys with SCAN and UNLINK";
+                    + "and use FLUSHDB there, or delete only the keys with this client's own prefix";
             }
         }
 
@@ -81,23 +99,30 @@ internal static class FlushCommands
     }
 
     /// <summary>Empties the client's unsharded database. Returns the error, or null.</summary>
-    private static async ValueTask<string?> FlushUnshardedAsync(RedisClient client, ReadOnlyMemory<byte> name)
+    private static ValueTask<string?> FlushUnshardedAsync(RedisClient client)
     {
         client.NoteFlush("flushdb");
-        var mayWriteAll = client.Served.Authorizer?.HasPermission(client.State.Caller, isWrite: true, client.State.Prefix.Span) != false;
-        if (mayWriteAll && await FlushAtOnceAsync(client, name) is { } answer)
+        return EmptyAsync(client, client.State.Database, static _ => true);
+    }
+
+    /// <summary>Empties a database, atomically if possible. Batches delete only what passes a test. Returns the error, or null.</summary>
+    private static async ValueTask<string?> EmptyAsync(RedisClient client, RedisDatabase? database, Func<Record, bool> isToDelete)
+    {
+        var mayBeAtomic = database is not null
+            && client.Served.Authorizer?.HasPermission(client.State.Caller, isWrite: true, database.Prefix.Span) != false;
+        if (mayBeAtomic && await FlushAtOnceAsync(client, database!) is { } answer)
         {
             return answer.Result.Code == ResultCode.Ok ? null : RedisErrors.Of(in answer);
         }
 
-        return await DeleteInBatchesAsync(client, [client.State.Database], static _ => true);
+        return await DeleteInBatchesAsync(client, database, isToDelete);
     }
 
     /// <summary>Runs <c>FLUSHDB</c> as one atomic command. Null, without any effect, if the database is too large for that.</summary>
-    private static async ValueTask<Answer?> FlushAtOnceAsync(RedisClient client, ReadOnlyMemory<byte> name)
+    private static async ValueTask<Answer?> FlushAtOnceAsync(RedisClient client, RedisDatabase database)
     {
-        var head = new BatchHead(BatchForm.Transaction, client.State.Prefix);
-        var answer = await BatchSender.SendWithLargestReplyAsync(client.State, RedisBatch.Of([[name]], [], head));
+        var head = new BatchHead(BatchForm.Transaction, database.Prefix);
+        var answer = await BatchSender.SendWithLargestReplyAsync(client.State, RedisBatch.Of([Flush], [], head));
         if (answer.Result.Code is not (ResultCode.BadRequest or ResultCode.UnsupportedInMode or ResultCode.NeedsUpgrade))
         {
             return answer;
@@ -105,28 +130,22 @@ internal static class FlushCommands
 
         // A script can list a larger database than a transaction can, because its records need not be in memory together.
         var isTooLarge = PipelineRetryPolicy.RefusalOf(answer.Result) == RefusalKind.ListsTooMuch;
-        if (!isTooLarge || await new Listing(client).CountAsync() is { Count: > MaxKeysAtOnce })
+        if (!isTooLarge || await new Listing(client, database, default, isWrite: true).CountAsync() is { Count: > Listing.MaxKeysAtOnce })
         {
             return null;
         }
 
-        var script = RedisBatch.Of([ScriptRequests.Around(FlushDatabase, [name])], [], head);
+        var script = RedisBatch.Of([ScriptRequests.Around(DataCommand.Find(Flush[0].Span)!, Flush)], [], head);
         answer = await BatchSender.SendWithLargestReplyAsync(client.State, script);
         return answer.Result.Code.MayHaveWritten() ? answer : null;
     }
 
     /// <summary>Deletes the records that the client may write, if they pass a test. Returns the error, or null.</summary>
-    private static async ValueTask<string?> DeleteInBatchesAsync(
-        RedisClient client, IReadOnlyList<RedisDatabase?> databases, Func<Record, bool> isToDelete)
+    private static async ValueTask<string?> DeleteInBatchesAsync(RedisClient client, RedisDatabase? database, Func<Record, bool> isToDelete)
     {
         var hasDeleted = false;
-        string? error = null;
-        foreach (var database in databases)
-        {
-            error ??= await new Listing(client, database, default, isWrite: true).ForEachPageAsync(DeleteAsync);
-        }
-
-        return error is not null && hasDeleted ? $"UNCERTAIN only some of the keys were deleted: {error}" : error;
+        var error = await new Listing(client, database, default, isWrite: true).ForEachPageAsync(DeleteAsync);
+        return error is not null && hasDeleted ? Partly + error : error;
 
         async ValueTask<string?> DeleteAsync(IReadOnlyList<Record> page)
         {

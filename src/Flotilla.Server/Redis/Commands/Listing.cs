@@ -23,6 +23,9 @@ internal sealed class Listing
     /// <summary>The maximum size of a page.</summary>
     public const int PageBytes = 1 << 20;
 
+    /// <summary>The most keys of an unsharded database that is listed or flushed atomically. Its writes wait meanwhile.</summary>
+    public const int MaxKeysAtOnce = 100_000;
+
     /// <summary>
     /// The size of a page that starts after a database. It is small, because the next database often follows immediately.
     /// </summary>

@@ -2,19 +2,22 @@ using Flotilla.Data;
 using Flotilla.Redis;
 using Flotilla.Redis.Keys;
 using Flotilla.Server.Redis.Clients;
+using Flotilla.Server.Redis.Pipeline;
 using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis.Commands;
 
 /// <summary>
-/// The commands that visit all records of a <see cref="Listing"/>, such as <c>SCAN</c> and <c>KEYS</c>. They see no consistent snapshot,
-/// because each shard is read at a different time.
+/// The commands that visit all records of a <see cref="Listing"/>, such as <c>SCAN</c> and <c>KEYS</c>. Each page and each
+/// shard is read at a different time, so they see no consistent snapshot. The exception is <c>KEYS</c> in an unsharded database.
 /// </summary>
 internal static class ListingCommands
 {
     private const int DefaultScanCount = 10;
     private const int KeyOverheadBytes = 32;
+    private const string TooManyKeys = "OOM there are too many keys for one reply: use SCAN";
 
     /// <summary>
     /// How often the shards are asked for their counts before the records are listed instead. A shard has no count while a slot is moving
@@ -62,20 +65,80 @@ internal static class ListingCommands
         }
 
         var found = page.Records
-            .Where(record => Glob.Matches(pattern.Span, listing.KeyOf(record).Span) && (type is null || TypeNameOf(record) == type))
-            .ToArray();
+            .Where(record => Glob.Matches(pattern.Span, listing.KeyOf(record).Span) && (type is null || TypeNameOf(record) == type));
         reply.WriteArrayHeader(2);
         reply.WriteBulkString(page.Next is { } next ? $"{client.Server.Cursors.Add(next, cursor, client.Served.Broadcast)}" : "0");
-        reply.WriteArrayHeader(found.Length);
-        foreach (var record in found)
+        WriteKeys(client, [.. found.Select(listing.KeyOf)]);
+    }
+
+    private static async ValueTask KeysAsync(RedisClient client, RespCommand command)
+    {
+        if (RefusalOf(client, command[1]) is { } refusal)
         {
-            reply.WriteBulkString(listing.KeyOf(record).Span);
+            await client.Fail(refusal);
+            return;
+        }
+
+        var listing = new Listing(client, Glob.PrefixOf(command[1]));
+        if (client.State.Database is null || !await TryListAtOnceAsync(client, listing, command))
+        {
+            await KeysAsync(client, listing, command[1]);
         }
     }
 
-    private static ValueTask KeysAsync(RedisClient client, RespCommand command) => RefusalOf(client, command[1]) is { } refusal
-        ? client.Fail(refusal)
-        : KeysAsync(client, new Listing(client, Glob.PrefixOf(command[1])), command[1]);
+    /// <summary>
+    /// Replies to <c>KEYS</c> with one state of an unsharded database. False, without a reply, if the database is too large for that, if
+    /// the client may read only a part of it, or if its shard runs no script now.
+    /// </summary>
+    private static async ValueTask<bool> TryListAtOnceAsync(RedisClient client, Listing listing, RespCommand command)
+    {
+        var page = await listing.ReadAsync(from: default, Listing.PageRecords);
+        if (page is { Code: ResultCode.Ok, Next: null })
+        {
+            WriteKeys(client, [.. page.Records.Select(listing.KeyOf).Where(key => Glob.Matches(command[1].Span, key.Span))]);
+            return true;
+        }
+
+        if (page.Code != ResultCode.Ok || await new Listing(client).CountAsync() is not { Count: <= Listing.MaxKeysAtOnce })
+        {
+            return false;
+        }
+
+        using var turn = await client.Server.Options.Memory.BeginPageAsync();
+        if (turn is null)
+        {
+            await client.Fail(RedisErrors.Of(Listing.TooManyPages));
+            return true;
+        }
+
+        var script = ScriptRequests.Around(DataCommand.Find(command[0].Span)!, [command[0], command[1]]);
+        var head = new BatchHead(BatchForm.Transaction, client.State.Prefix);
+        var answer = await BatchSender.SendWithLargestReplyAsync(client.State, RedisBatch.Of([script], [], head));
+        if (answer.Result.Code != ResultCode.Ok || RedisBatch.RepliesOf(answer.Result) is not [{ Span: [(byte)'*', ..] } keys])
+        {
+            return false;
+        }
+
+        if (client.Memory.TryHold(keys.Length))
+        {
+            client.Reply.WriteEncoded(keys.Span);
+        }
+        else
+        {
+            client.Reply.WriteError(TooManyKeys);
+        }
+
+        return true;
+    }
+
+    private static void WriteKeys(RedisClient client, ReadOnlyMemory<byte>[] keys)
+    {
+        client.Reply.WriteArrayHeader(keys.Length);
+        foreach (var key in keys)
+        {
+            client.Reply.WriteBulkString(key.Span);
+        }
+    }
 
     // A client that looks for the keys of another database must not conclude from an empty result that there are none.
     private static string? RefusalOf(RedisClient client, ReadOnlyMemory<byte> pattern) =>
@@ -110,7 +173,7 @@ internal static class ListingCommands
                 .ToList();
             keys.AddRange(found);
             var hasMemory = client.Memory.TryHold(found.Sum(static key => (long)key.Length + KeyOverheadBytes));
-            return new(hasMemory ? null : "OOM there are too many keys for one reply: use SCAN");
+            return new(hasMemory ? null : TooManyKeys);
         }
     }
 

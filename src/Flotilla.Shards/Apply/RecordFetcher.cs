@@ -3,6 +3,7 @@ using Flotilla.Data.Cache;
 using Flotilla.Redis;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.Requests.Transactions;
 using Flotilla.Shards.State.Records;
 
 namespace Flotilla.Shards.Apply;
@@ -83,21 +84,31 @@ internal sealed class RecordFetcher(EntryContext entry, List<ParsedCommand> comm
     private static bool ListsDatabase(in ParsedCommand command) =>
         command is { Step: null, Redis: { Head.Form: BatchForm.Transaction, HasRange: true } };
 
-    // A batch is left out, since its key only routes it.
     private void LoadIntoCpuCache(PathLoader paths)
     {
-        _loadedCommands = Math.Min(commands.Count, entry.Position + PathLoader.MaxKeys);
-        foreach (ref readonly var command in CollectionsMarshal.AsSpan(commands)[entry.Position.._loadedCommands])
+        _loadedCommands = entry.Position;
+        foreach (ref readonly var command in CollectionsMarshal.AsSpan(commands)[entry.Position..])
         {
-            if (!command.IsBatch)
+            var keys = KeysOfTransaction(in command);
+            var isPlain = !command.IsBatch && command.Settlement is null;
+            if (_loadedCommands > entry.Position && _keysToLoad.Count + Math.Max(1, keys.Length) > PathLoader.MaxKeys)
             {
-                _keysToLoad.Add(command.Command.Key);
+                break;
             }
+
+            _keysToLoad.AddRange(isPlain ? [command.Command.Key] : keys[..Math.Min(keys.Length, PathLoader.MaxKeys)]);
+            _loadedCommands++;
         }
 
         paths.Load(CollectionsMarshal.AsSpan(_keysToLoad));
         _keysToLoad.Clear();
     }
+
+    // The keys of a step, or of the part that a Finish writes. Other batches are left out: their keys share a slot, and often repeat.
+    private ReadOnlySpan<ReadOnlyMemory<byte>> KeysOfTransaction(in ParsedCommand command) =>
+        command.Settlement is Settlement.Finish { Attempts: [var attempt] }
+            ? entry.Machine.Transactions.PartOf(attempt.Id)?.Keys
+            : command.KeysOfStep;
 
     private bool TryFetchKeys(in ParsedCommand command, RedisBatchRun? paused)
     {

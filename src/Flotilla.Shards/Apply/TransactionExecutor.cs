@@ -100,10 +100,21 @@ internal sealed class TransactionExecutor(StateMachine machine, EntryContext ent
     private static bool NeedsMoreSpace(DecodedBatch share, Reason.NotRun notRun) =>
         notRun.Cause == NotRunCause.NoSpaceForReply && share.Head.ReplyBytes < RedisBatch.MaxReplyBytes;
 
+    private static ReadOnlyMemory<byte>[] CopiesOf(ReadOnlySpan<ReadOnlyMemory<byte>> slices)
+    {
+        ReadOnlyMemory<byte>[] copies = [.. slices];
+        foreach (ref var copy in copies.AsSpan())
+        {
+            copy = copy.ToArray();
+        }
+
+        return copies;
+    }
+
     // A step may combine several writes to the same keys, of which only the last is stored. Each overwritten write uses up a version.
     private Data.Version VersionAfterOverwritten(in ParsedCommand parsed, TransactionStep step, Data.Version version)
     {
-        var keysPerWrite = parsed.Keys().Count() - 1; // The first of the command's keys only routes the step.
+        var keysPerWrite = parsed.KeysOfStep.Length;
         var overwrittenWrites = step.Overwritten.Count / keysPerWrite;
         for (var i = 0; i < overwrittenWrites; i++)
         {
@@ -125,21 +136,26 @@ internal sealed class TransactionExecutor(StateMachine machine, EntryContext ent
             return new Destination.Records(entry, new WriteOrigin(terms.NowMs, isRedis), spansSlots: true)
             {
                 Step = step,
-                OverwrittenKeys = step.Overwritten.Count > 0 ? [.. parsed.Keys().Skip(1)] : [],
+                OverwrittenKeys = step.Overwritten.Count > 0 ? [.. parsed.KeysOfStep] : [],
             };
         }
 
         // The expiry times are read now, because after a pause the step's records may no longer be in memory.
-        var keys = parsed.Keys();
-        var futureExpiriesMs = keys.Select(machine.Writer.ExpiryOf).Where(expiryMs => expiryMs > terms.NowMs);
+        var dueMs = long.MaxValue;
+        foreach (var key in parsed.Keys())
+        {
+            var expiryMs = machine.Writer.ExpiryOf(key);
+            dueMs = expiryMs > terms.NowMs ? Math.Min(dueMs, expiryMs) : dueMs;
+        }
+
         var part = new Part(step.Attempt, entry.Index, terms.NowMs)
         {
             Version = terms.Version,
-            DueMs = futureExpiriesMs.DefaultIfEmpty(long.MaxValue).Min(),
+            DueMs = dueMs,
             IsPin = step.Kind == StepKind.Pin,
             IsOfRedis = isRedis,
-            Keys = [.. keys.Skip(1).Select(static key => key.ToArray())],
-            Overwritten = [.. step.Overwritten.Select(static value => value.ToArray())],
+            Keys = CopiesOf(parsed.KeysOfStep),
+            Overwritten = CopiesOf([.. step.Overwritten]),
             SubStep = machine.Renewal.SubStep,
         };
         return new Destination.Prepared(part) { Step = step };

@@ -23,6 +23,12 @@ public readonly record struct ParsedCommand
         Slot = Slot.Of(command.Key.Span);
     }
 
+    /// <summary>The result of <see cref="Keys"/> for a <see cref="Step"/>, which needs it many times.</summary>
+    private ReadOnlyMemory<byte>[]? AllKeys { get; init; }
+
+    /// <summary>The keys that a <see cref="Step"/> names; empty for other commands.</summary>
+    internal ReadOnlySpan<ReadOnlyMemory<byte>> KeysOfStep => AllKeys is null ? [] : AllKeys.AsSpan(1);
+
     /// <summary>The command as it is sent and logged.</summary>
 #pragma warning disable RS0030 // This attribute only informs the compiler.
     [UnscopedRef]
@@ -91,7 +97,7 @@ public readonly record struct ParsedCommand
             case CommandKind.Transact:
                 var step = TransactionStep.Of(in command);
                 var share = Of(step.Share);
-                return new(in command) { Step = step, Redis = share.Redis, Atomic = share.Atomic };
+                return new(in command) { Step = step, Redis = share.Redis, Atomic = share.Atomic, AllKeys = share.Keys() };
             case CommandKind.Settle:
                 return new(in command) { Settlement = Settlement.Decode(command.Value) };
             default:
@@ -115,15 +121,13 @@ public readonly record struct ParsedCommand
     }
 
     /// <summary>The keys whose records the command needs, beginning with <see cref="Command.Key"/>. May contain duplicates.</summary>
-    public IEnumerable<ReadOnlyMemory<byte>> Keys()
+    public ReadOnlyMemory<byte>[] Keys() => this switch
     {
-        if (Redis is not null)
-        {
-            return (ReadOnlyMemory<byte>[])[Command.Key, .. Redis.NamedKeys];
-        }
-
-        return Atomic is null ? [Command.Key] : [Command.Key, .. Atomic.Select(static item => item.Key)];
-    }
+        { AllKeys: { } keys } => keys,
+        { Redis: { } batch } => batch.KeysBehind(Command.Key),
+        { Atomic: { } items } => [Command.Key, .. items.Select(static item => item.Key)],
+        _ => [Command.Key],
+    };
 
     /// <summary>The keys whose records must be in memory together when the command begins.</summary>
     public IEnumerable<ReadOnlyMemory<byte>> KeysToBegin() => Redis is { FetchesAsItRuns: true }

@@ -69,9 +69,6 @@ public sealed record DecodedBatch(
     /// <summary>Whether any command also reads keys of its slot that it does not name.</summary>
     public bool ReadsByPattern => Expanded.Any(static call => call.Command.FindPrefixes?.Invoke(call.Arguments).Any() == true);
 
-    /// <summary>The watched keys, and then those of <see cref="Keys"/>. Each step of a transaction needs them several times.</summary>
-    internal List<ReadOnlyMemory<byte>> NamedKeys => field ??= CollectNamedKeys();
-
     /// <summary>The keys of the records that the commands name. One that works on the whole database names its prefix.</summary>
     public IEnumerable<(DataCommand Command, ReadOnlyMemory<byte> Key)> Keys() => KeysOf(Expanded);
 
@@ -80,16 +77,34 @@ public sealed record DecodedBatch(
         ? KeysOf(Expanded.Where(IsLoadedEarly))
         : Keys();
 
-    private static bool IsLoadedEarly((DataCommand Command, ReadOnlyMemory<byte>[] Arguments) call, int position) =>
-        position < CommandsLoadedEarly || call.Command.KeysAmong(call.Arguments).Count > MaxKeysLoadedLate;
-
-    private List<ReadOnlyMemory<byte>> CollectNamedKeys()
+    /// <summary>The given key, the watched keys, and then those of <see cref="Keys"/>.</summary>
+    internal ReadOnlyMemory<byte>[] KeysBehind(ReadOnlyMemory<byte> first)
     {
-        var keys = new List<ReadOnlyMemory<byte>>(Watched.Count + Commands.Count);
-        keys.AddRange(Watched.Select(static watched => watched.Key));
-        keys.AddRange(Keys().Select(static named => named.Key));
+        // Most commands have one key.
+        var keys = new ReadOnlyMemory<byte>[1 + Watched.Count + Commands.Count];
+        var count = 0;
+        keys[count++] = first;
+        foreach (var (key, _) in Watched)
+        {
+            keys[count++] = key;
+        }
+
+        foreach (var (_, key) in Keys())
+        {
+            if (count == keys.Length)
+            {
+                Array.Resize(ref keys, 2 * count);
+            }
+
+            keys[count++] = key;
+        }
+
+        Array.Resize(ref keys, count);
         return keys;
     }
+
+    private static bool IsLoadedEarly((DataCommand Command, ReadOnlyMemory<byte>[] Arguments) call, int position) =>
+        position < CommandsLoadedEarly || call.Command.KeysAmong(call.Arguments).Count > MaxKeysLoadedLate;
 
     private IEnumerable<(DataCommand Command, ReadOnlyMemory<byte> Key)> KeysOf(
         IEnumerable<(DataCommand Command, ReadOnlyMemory<byte>[] Arguments)> commands)

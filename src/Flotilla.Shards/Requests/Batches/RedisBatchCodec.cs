@@ -15,6 +15,7 @@ internal static class RedisBatchCodec
 {
     private const int MinWatchedBytes = 1 + 1 + 4; // a key of one byte, and four numbers
     private const int FormAt = 2; // A head begins with two zero bytes, which no batch without a head does.
+    private const int UsualPipelineCommands = 8;
     private const int Resp2Flag = 1;
     private const int ScriptsFlag = 2;
     private const int GuardFlag = 4;
@@ -48,7 +49,11 @@ internal static class RedisBatchCodec
 
         foreach (var arguments in commands)
         {
-            size = checked(size + Encoded.VarintSize((uint)arguments.Count) + arguments.Sum(static a => Encoded.BytesSize(a.Length)));
+            size = checked(size + Encoded.VarintSize((uint)arguments.Count));
+            for (var i = 0; i < arguments.Count; i++)
+            {
+                size = checked(size + Encoded.BytesSize(arguments[i].Length));
+            }
         }
 
         var bytes = new byte[size];
@@ -63,9 +68,9 @@ internal static class RedisBatchCodec
         foreach (var arguments in commands)
         {
             at = Encoded.WriteVarint(bytes, at, (uint)arguments.Count);
-            foreach (var argument in arguments)
+            for (var i = 0; i < arguments.Count; i++)
             {
-                at = Encoded.WriteBytes(bytes, at, argument.Span);
+                at = Encoded.WriteBytes(bytes, at, arguments[i].Span);
             }
         }
 
@@ -76,9 +81,9 @@ internal static class RedisBatchCodec
     /// <exception cref="MalformedPayloadException">The bytes are no batch, or name a command that this release does not know.</exception>
     public static DecodedBatch Decode(ReadOnlyMemory<byte> batch)
     {
-        var commands = new List<(DataCommand, ReadOnlyMemory<byte>[])>(capacity: 1);
         var reader = new EncodedReader<MalformedPayloadException>(batch);
         var head = ReadHead(ref reader, FormOf(batch.Span));
+        var commands = new List<(DataCommand, ReadOnlyMemory<byte>[])>(head.Form == BatchForm.Pipeline ? UsualPipelineCommands : 1);
         var watchedCount = reader.Int32(0, reader.Remaining / MinWatchedBytes);
         (ReadOnlyMemory<byte>, Version)[] watched = watchedCount == 0 ? [] : new (ReadOnlyMemory<byte>, Version)[watchedCount];
         for (var i = 0; i < watchedCount; i++)

@@ -45,7 +45,7 @@ public abstract class Division
         }
 
         var batch = RedisBatch.Decode(in request);
-        return CopyDivision.Fits(batch) ? new CopyDivision(batch, shareOf, lowestLevel) : new RedisDivision(batch, request.Key, shareOf);
+        return CopyDivision.Fits(batch) ? new CopyDivision(batch, shareOf, lowestLevel) : new RedisDivision(in request, batch, shareOf);
     }
 
     /// <summary>The commands for one shard. Request the anchor's share only after the other shares are prepared.</summary>

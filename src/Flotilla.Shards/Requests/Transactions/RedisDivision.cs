@@ -19,21 +19,21 @@ internal sealed class RedisDivision : Division
     private static readonly ReadOnlyMemory<byte> Exists = "EXISTS"u8.ToArray();
 
     private readonly DecodedBatch _batch;
-    private readonly ReadOnlyMemory<byte> _anchorKey;
+    private readonly Command _request;
     private readonly Func<ReadOnlyMemory<byte>, int> _shareOf;
     private readonly Dictionary<int, List<ReadOnlyMemory<byte>[]>> _commands = []; // by share
     private readonly Dictionary<int, Queue<(ReadOnlyMemory<byte> Reply, int Found)>> _replies = []; // by share
     private readonly List<int[]> _keySharesByCommand = []; // for each command, the share of each key
     private int _replyBytes;
 
-    public RedisDivision(DecodedBatch batch, ReadOnlyMemory<byte> anchorKey, Func<ReadOnlyMemory<byte>, int> shareOf)
+    public RedisDivision(in Command request, DecodedBatch batch, Func<ReadOnlyMemory<byte>, int> shareOf)
     {
         _batch = batch;
-        _anchorKey = anchorKey;
+        _request = request;
         _shareOf = shareOf;
 
         // Shards are numbered in the order in which shareOf first sees them, so this call makes the anchor's share number 0.
-        _commands[shareOf(anchorKey)] = [];
+        _commands[shareOf(request.Key)] = [];
         foreach (var (command, given) in batch.Commands)
         {
             var isMset = command.Joining == Joining.Ok;
@@ -93,8 +93,13 @@ internal sealed class RedisDivision : Division
 
     public override Command Share(int number)
     {
+        if (_commands.Count == 1)
+        {
+            return _request;
+        }
+
         var share = RedisBatch.Of(_commands[number], [.. _batch.Watched.Where(watched => _shareOf(watched.Key) == number)], _batch.Head);
-        return number == 0 ? share with { Key = _anchorKey } : share;
+        return number == 0 ? share with { Key = _request.Key } : share;
     }
 
     public override CommandResult? Prepared(int number, in CommandResult result)

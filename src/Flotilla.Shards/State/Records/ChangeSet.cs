@@ -167,10 +167,10 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
     public void EndJournaledCommand()
     {
         // A command may change a key several times. Only its last change counts.
-        var indexes = _undo.Count == 1 ? [_undo[0].Index] : _undo.Select(static undo => undo.Index).Distinct();
-        foreach (var index in indexes)
+        var journaled = _undo.Count > 1 ? new HashSet<int>() : null;
+        foreach (var (index, _, _) in _undo)
         {
-            if (!HiddenRange.Contains(_changes[index].Key.Span))
+            if (!HiddenRange.Contains(_changes[index].Key.Span) && journaled?.Add(index) != false)
             {
                 _journal.Add(_changes[index].Copy() with { IsJournaled = true });
             }

@@ -89,7 +89,7 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
     internal long Bytes =>
         Keys.Sum(static key => (long)key.Length + BytesBesideKey)
         + Overwritten.Sum(static value => (long)value.Length + BytesBesideValue)
-        + Changes.Sum(static change => (long)change.Key.Length + (change.Record?.Value.Length ?? 0) + BytesBesideKey);
+        + Changes.Sum(static change => (long)change.Key.Length + change.Value.Length + BytesBesideKey);
 
     internal static Part Read<T>(ref EncodedReader<T> reader)
         where T : IMalformed

@@ -15,7 +15,7 @@ internal static class Catalog
         ["goals"] = "set set-pipeline get get-pipeline zadd sadd database-put mset",
         ["resp"] = "set set-pipeline get get-pipeline",
         ["resp-any"] = "set-any set-pipeline-any get-any get-pipeline-any",
-        ["pipelines"] = "set get set-pipeline get-pipeline set-pipeline-any get-pipeline-any set-pipeline-cluster get-pipeline-cluster",
+        ["pipelines"] = "set get set-pipeline-any get-pipeline-any set-pipeline-cluster get-pipeline-cluster",
         ["cores"] = "cores-get cores-set cores-sharded-get cores-sharded-set",
         ["grpc"] = "grpc-put grpc-get grpc-any-put grpc-any-get",
         ["http"] = "http-put http-get",

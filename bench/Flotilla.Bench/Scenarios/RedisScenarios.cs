@@ -53,6 +53,7 @@ internal static class RedisScenarios
         Repeat("lpush", "LPUSH to one list", static trial => $"LPUSH list {trial.Value}") with { Options = "--value-bytes 100" },
         Repeat("xadd", "XADD to one stream", static trial => $"XADD stream * job {trial.Value}") with { Options = "--value-bytes 100" },
         Repeat("eval", "a script that increments a random key", Eval) with { Options = "--records 100000", Peers = [Peers.Redis] },
+        Repeat("eval-pipeline", "pipelines of such scripts", Eval) with { Options = "--records 100000 --pipeline 16" },
         Repeat("mset", "MSET of the same ten keys at the leader", SetTen) with { Options = Contended },
         Repeat("mset-any", "MSET of the same ten keys at all nodes", SetTen, Route.AnyNode) with { Options = Contended },
     ];

@@ -125,7 +125,8 @@ public sealed class CacheInvalidationTests(SharedCluster shared) : IDisposable
     public async Task A_value_that_was_computed_before_the_removal_of_another_process_is_not_kept()
     {
         await using var app = shared.App(flotilla => flotilla.WithHybridCache(prefix: _own));
-        var (cache, fusion) = (app.GetRequiredService<HybridCache>(), app.GetRequiredService<IFusionCache>());
+        var cache = app.GetRequiredService<HybridCache>();
+        var fusion = app.GetRequiredService<IFusionCache>();
         var local = new FusionCacheEntryOptions(TimeSpan.FromHours(1)).SetSkipDistributedCache(true, skipBackplaneNotifications: true);
         await cache.GetOrCreateAsync("a", async cancel =>
         {

@@ -34,7 +34,8 @@ public sealed class SettingsSnapshotTests(SettingsSnapshotTests.ShardedNode node
             }
         });
 
-        var (states, reloaded) = (new ConcurrentQueue<List<string?>>(), new Notifier());
+        var states = new ConcurrentQueue<List<string?>>();
+        var reloaded = new Notifier();
         try
         {
             for (var start = 0; start < 3; start++)

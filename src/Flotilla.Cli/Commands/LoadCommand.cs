@@ -49,8 +49,8 @@ internal sealed class LoadCommand : CliCommand
     public LoadCommand()
         : base(
             "load",
-            "Imports records from a file. The file can contain key<TAB>value lines, JSON {\"key\":…,\"value\":…}, a Consul or etcd export, "
-                + "or CSV with the columns key and value. To resume after an interruption, run the same command again.",
+            "Imports records from a file. The file can contain key<TAB>value lines, JSON {\"key\":…,\"value\":…}, a Consul or etcd "
+                + "export, or CSV with the columns key and value. To resume after an interruption, run the same command again.",
             "flotilla load words.tsv", "imports the file and shows a progress bar",
             "flotilla load words.tsv", "resumes after Ctrl-C",
             "flotilla scan --output json | flotilla load - --endpoint http://other:3000", "copies one cluster into another",

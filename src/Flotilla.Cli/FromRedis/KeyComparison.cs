@@ -183,9 +183,8 @@ internal sealed class KeyComparison(RedisSource source, KeyReader reader, Flotil
             var record = paged[key];
             var name = source.RecordKeyOf(master.Database, key.Key);
             var (digest, longestBytes) = await DigestOfAsync(inRedis);
-            var inFlotilla = new ClusterCollections(client.SendRedisAsync, retries.NewBudget("read")).Open(key.Type, name, stop)
-                with
-            { FieldClock = HasExpiringFields(record) ? retries.Time : null };
+            var opened = new ClusterCollections(client.SendRedisAsync, retries.NewBudget("read")).Open(key.Type, name, stop);
+            var inFlotilla = opened with { FieldClock = HasExpiringFields(record) ? retries.Time : null };
 
             // A digest of 0 means that the key has no elements in Redis any more, so nothing is left to compare.
             var isSame = TypeOf(record) == key.Type ? await HasSameElementsAsync(inFlotilla, inRedis, digest, retries) : digest == 0;

@@ -41,7 +41,9 @@ internal static class BitmapCommands
     /// <summary><c>BITCOUNT key [start end [BYTE|BIT]]</c>.</summary>
     public static void Count(DataRun call)
     {
-        var (first, last, inBits) = (0L, -1L, false);
+        var first = 0L;
+        var last = -1L;
+        var inBits = false;
         if (ChecksRangeFirst(call) && !(TryIndexes() && TryUnit()))
         {
             return;
@@ -74,7 +76,9 @@ internal static class BitmapCommands
     /// <summary><c>BITPOS key bit [start [end [BYTE|BIT]]]</c>.</summary>
     public static void Position(DataRun call)
     {
-        var (first, last, inBits) = (0L, -1L, false);
+        var first = 0L;
+        var last = -1L;
+        var inBits = false;
         var hasStart = call.Count >= 4;
         var hasEnd = call.Count >= 5;
         var hasUnit = call.Count >= 6;

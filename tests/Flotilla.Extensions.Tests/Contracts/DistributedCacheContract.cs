@@ -8,7 +8,8 @@ public abstract class DistributedCacheContract : Contract<IDistributedCache>
     [Fact]
     public async Task Keys_differ_by_case_and_an_empty_value_is_one()
     {
-        var (writer, reader) = (Process(), Process());
+        var writer = Process();
+        var reader = Process();
         await writer.SetAsync("a", []);
         await writer.SetAsync("A", [1], new() { SlidingExpiration = Hour });
         Assert.Empty((await reader.GetAsync("a"))!);

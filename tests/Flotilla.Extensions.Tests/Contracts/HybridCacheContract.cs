@@ -252,7 +252,8 @@ public abstract class HybridCacheContract : Contract<HybridCache>
     [Fact]
     public async Task Each_overload_keeps_a_local_copy_of_what_another_process_has_stored()
     {
-        var (writer, reader) = (Process(), Process());
+        var writer = Process();
+        var reader = Process();
         Func<CancellationToken, ValueTask<int>> plain = static _ => new(0);
         Func<HybridCacheEntryContext, CancellationToken, ValueTask<int>> withContext = static (_, _) => new(0);
         Func<string, ValueTask<int>>[] overloads =
@@ -278,7 +279,9 @@ public abstract class HybridCacheContract : Contract<HybridCache>
     [Fact]
     public async Task Callers_share_a_factory_with_a_context()
     {
-        var (cache, calls, result) = (Process(), 0, new TaskCompletionSource<int>());
+        var cache = Process();
+        var calls = 0;
+        var result = new TaskCompletionSource<int>();
         var callers = Enumerable.Range(0, 5).Select(_ => cache.GetOrCreateAsync("a", MakeAsync).AsTask()).ToList();
         result.SetResult(7);
         Assert.All(await Task.WhenAll(callers), static value => Assert.Equal(8, value));
@@ -309,7 +312,8 @@ public abstract class HybridCacheContract : Contract<HybridCache>
     [Fact]
     public async Task Tuples_and_fields_reach_another_process()
     {
-        var (writer, reader) = (Process(), Process());
+        var writer = Process();
+        var reader = Process();
         await writer.SetAsync("list", new List<(int, string)> { (7, "seven") });
         await writer.SetAsync("member", new Holder((7, "seven")));
         Assert.Equal([(7, "seven")], await ReadAsync<List<(int, string)>>(reader, "list"));

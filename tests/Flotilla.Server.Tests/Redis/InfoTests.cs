@@ -60,7 +60,8 @@ public sealed class InfoTests : RedisTest
     {
         var old = await StartAsync();
         await Claim.PassAsync(10.5);
-        var (young, client) = (await OpenAsync(), await OpenAsync());
+        var young = await OpenAsync();
+        var client = await OpenAsync();
         string[] ages = ["0", "x", "11", "10"];
         Assert.Equal("-ERR -ERR :0 :1", await CallAsync(client, [.. ages.Select(static age => $"CLIENT KILL MAXAGE {age}")]));
         Assert.Null(await old.ReadAsync());

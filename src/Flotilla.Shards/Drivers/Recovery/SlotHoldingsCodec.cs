@@ -12,8 +12,8 @@ namespace Flotilla.Shards.Drivers.Recovery;
 /// Numbers are varints unless a type is given. <see cref="State.ShardLogCodec"/> describes ids, sets and slots.
 /// <code>
 /// holdings = format:u8 (1)  shard  group  source:u8  state:u8  owned:slots  lastTerm  lastIndex  isRolledBack:u8  unconfirmed:set
-///            highestEpoch  count × (kind:u8  slots  bytesPerSlot)  count × (begin  target  phase:u8  slots)  count × id  count × source
-///            count × lostNode:bytes
+///            highestEpoch  count × (kind:u8  slots  bytesPerSlot)  count × (begin  target  phase:u8  slots)  count × id
+///            count × source  count × lostNode:bytes
 /// </code>
 /// </remarks>
 public static class SlotHoldingsCodec

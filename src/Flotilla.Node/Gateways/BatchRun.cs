@@ -1,3 +1,4 @@
+using Flotilla.Data;
 using Flotilla.Raft;
 using Flotilla.Shards.Requests;
 using Flotilla.Topology;
@@ -21,7 +22,7 @@ internal sealed class BatchRun
         Began = began;
         Answers = new Answer[commands.Count];
         Gets = commands.Count(static command => command.Kind == CommandKind.Get);
-        _isReadByKey = Gets > 0 && Gets < commands.Count ? new(KeyComparer.Instance) : null;
+        _isReadByKey = Gets > 0 && Gets < commands.Count ? new(SameBytes.Instance) : null;
     }
 
     public IReadOnlyList<Command> Commands { get; }

@@ -1,5 +1,6 @@
 using Flotilla.Calls;
 using Flotilla.Calls.Sessions;
+using Flotilla.Data;
 using Flotilla.Raft;
 using Flotilla.Shards.Requests;
 
@@ -279,7 +280,7 @@ internal sealed class CallRunner(SessionBooks books, IReplicas replicas) : IDisp
 
     /// <summary>Runs the calls of one key one after the other, and those of different keys in parallel.</summary>
     private Task RunByKeyAsync(IEnumerable<ClientCall> calls) =>
-        Task.WhenAll(calls.GroupBy(static call => call.Attempt.Command.Key, KeyComparer.Instance).Select(async callsOfKey =>
+        Task.WhenAll(calls.GroupBy(static call => call.Attempt.Command.Key, SameBytes.Instance).Select(async callsOfKey =>
         {
             foreach (var call in callsOfKey)
             {

@@ -53,7 +53,7 @@ internal sealed class TogetherRead(
     /// </summary>
     public async Task<ScanAnswer> RunAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, int maxBytes, CallOptions options, Instant deadline)
     {
-        var sortedKeys = keys.Distinct(KeyComparer.Instance).Order(ByBytes).ToArray();
+        var sortedKeys = keys.Distinct(SameBytes.Instance).Order(ByBytes).ToArray();
         _isNoTouch = options.IsNoTouch;
         var born = NodeClock.Read();
         _pinsNeededAt = born.Now.PlusMs(TimeFractionWithoutPins * deadline.MsSince(born.Now));
@@ -90,7 +90,7 @@ internal sealed class TogetherRead(
 
             if (answer.Code == ResultCode.Ok)
             {
-                var found = answer.Records.ToDictionary(static record => record.Key, KeyComparer.Instance);
+                var found = answer.Records.ToDictionary(static record => record.Key, SameBytes.Instance);
                 return answer with { Records = [.. keys.Where(found.ContainsKey).Select(key => found[key])] };
             }
 

@@ -21,6 +21,9 @@ internal sealed record InputText(Stream All, byte[] Head, string Encoding, bool 
     /// <summary>The error for an input that can't be unpacked.</summary>
     public const string Damaged = "the input is compressed with gzip, and is damaged or truncated";
 
+    private const string HasZeroBytes = "the input is not text, because it has zero bytes. If it is UTF-16 without a byte-order mark, use "
+        + "--encoding utf-16. Unpack an archive first, or save a workbook as CSV; to store the bytes unchanged, use --encoding bytes";
+
     private const int HeadBytes = 64 << 10;
 
     // Replaces bytes that are invalid in the input's encoding. It is a noncharacter, which no text contains (Unicode, section 23.7).
@@ -71,22 +74,20 @@ internal sealed record InputText(Stream All, byte[] Head, string Encoding, bool 
             return new InputText(all, head, compression + Bytes, IsBytes: true);
         }
 
-        var name = DetectEncoding(head) ?? encoding ?? "utf-8";
+        var name = EncodingOf(head, System.Text.Encoding.GetEncoding(encoding ?? "utf-8")).WebName;
         if (name != "utf-8")
         {
             var from = System.Text.Encoding.GetEncoding(
                 name, EncoderFallback.ReplacementFallback, new DecoderReplacementFallback(InvalidBytesMarker));
             all = System.Text.Encoding.CreateTranscodingStream(all, from, new UTF8Encoding(encoderShouldEmitUTF8Identifier: false));
         }
-        else if (IsBinary(head))
-        {
-            throw new IOException(RdbFile.Begins(head)
-                ? $"the input is not text: {RdbFile.Advice}"
-                : "the input is not text. Unpack an archive first, or save a workbook as CSV; "
-                    + "to store the bytes unchanged, use --encoding bytes");
-        }
 
         (head, all) = await PeekAsync(all, isText: true, cancel);
+        if (head.Contains((byte)0))
+        {
+            throw new IOException(RdbFile.Begins(head) ? $"the input is not text: {RdbFile.Advice}" : HasZeroBytes);
+        }
+
         return new InputText(all, head, compression + Shown(name), IsBytes: false);
     }
 
@@ -112,60 +113,12 @@ internal sealed record InputText(Stream All, byte[] Head, string Encoding, bool 
         return $"it is not UTF-8. If '{shown}' is correct, use --encoding windows-1252; to store the bytes unchanged, use --encoding bytes";
     }
 
-    /// <summary>Detects the encoding by the byte-order mark, or UTF-16 by its zero bytes. Null if neither is found.</summary>
-    private static string? DetectEncoding(ReadOnlySpan<byte> head)
+    /// <summary>The encoding that a byte-order mark names; without a mark, the given one.</summary>
+    private static Encoding EncodingOf(byte[] head, Encoding withoutMark)
     {
-        switch (head)
-        {
-            case [0xEF, 0xBB, 0xBF, ..]:
-                return "utf-8";
-            case [0xFF, 0xFE, 0, 0, ..]:
-                return "utf-32";
-            case [0xFF, 0xFE, ..]:
-                return "utf-16";
-            case [0xFE, 0xFF, ..]:
-                return "utf-16BE";
-            default:
-                break;
-        }
-
-        // UTF-16 without a mark: most letters have exactly one zero byte, always the first or always the second.
-        var zerosAtEvenOffsets = 0;
-        var zerosAtOddOffsets = 0;
-        for (var i = 0; i < head.Length; i++)
-        {
-            if (head[i] != 0)
-            {
-                continue;
-            }
-
-            if (i % 2 == 0)
-            {
-                zerosAtEvenOffsets++;
-            }
-            else
-            {
-                zerosAtOddOffsets++;
-            }
-        }
-
-        var halfOfCharacters = head.Length / 4; // A character takes two bytes.
-        if (zerosAtEvenOffsets == 0 && zerosAtOddOffsets > halfOfCharacters)
-        {
-            return "utf-16";
-        }
-
-        return zerosAtOddOffsets == 0 && zerosAtEvenOffsets > halfOfCharacters ? "utf-16BE" : null;
-    }
-
-    /// <summary>
-    /// True for a file with zero bytes that is not UTF-8, such as an archive, a picture or a workbook. The check ends at the last ASCII
-    /// byte, because the head may end inside a character.
-    /// </summary>
-    private static bool IsBinary(ReadOnlySpan<byte> head)
-    {
-        var lastAscii = head.LastIndexOfAnyInRange((byte)0, (byte)0x7F);
-        return head.Contains((byte)0) && !Utf8.IsValid(head[..(lastAscii + 1)]);
+        using var reader = new StreamReader(new MemoryStream(head), withoutMark, detectEncodingFromByteOrderMarks: true);
+        _ = reader.Peek();
+        return reader.CurrentEncoding;
     }
 
     private static string Shown(string name) => name.StartsWith("utf", StringComparison.Ordinal) ? name.ToUpperInvariant() : name;

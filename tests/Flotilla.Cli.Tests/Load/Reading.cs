@@ -16,6 +16,7 @@ public sealed class Reading
     [InlineData("utf-16", "UTF-16")]
     [InlineData("utf-16BE", "UTF-16BE")]
     [InlineData("utf-32", "UTF-32")]
+    [InlineData("utf-32BE", "UTF-32BE")]
     public async Task A_byte_order_mark_tells_the_encoding(string encoding, string said)
     {
         await using var server = await NodeProxy.StartAsync();
@@ -27,12 +28,15 @@ public sealed class Reading
     }
 
     [Fact]
-    public async Task Utf16_without_a_mark_is_known_by_its_zeros()
+    public async Task Utf16_without_a_mark_has_to_be_said_although_its_bytes_are_valid_utf8()
     {
         await using var server = await NodeProxy.StartAsync();
-        var text = Encoding.Unicode.GetBytes("{\"key\":\"café\",\"value\":\"a – b\"}");
-        Assert.Equal(0, (await LoadAsync(server, Write("a.jsonl", text))).Exit);
-        Assert.Equal("a – b", server.Get("café"));
+        var file = Write("a.tsv", Encoding.Unicode.GetBytes("bash\tshell"));
+        var refused = await LoadAsync(server, file, "--skip-bad");
+        Assert.Equal((1, 0), (refused.Exit, server.Count));
+        Assert.Contains("use --encoding utf-16", refused.Err, StringComparison.Ordinal);
+        Assert.Equal(0, (await LoadAsync(server, file, "--encoding", "utf-16")).Exit);
+        Assert.Equal("shell", server.Get("bash"));
     }
 
     [Fact]

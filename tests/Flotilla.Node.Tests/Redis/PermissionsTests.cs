@@ -48,8 +48,17 @@ public sealed class PermissionsTests
         _ = await ann.CallAsync("HELLO", "3");
         var otherUsersId = (await all.CallAsync("CLIENT", "ID"))![1..];
         Assert.Equal("-NOPERM +OK", await CallAsync(ann, $"CLIENT TRACKING ON REDIRECT {otherUsersId}, CLIENT TRACKING ON BCAST"));
-        Assert.Equal("+OK +OK", await CallAsync(all, "SET {t}secret 1, SET {t}own 1"));
-        Assert.Equal(">[$invalidate *[${t}own]]", await ann.ReadAsync());
+
+        // The node may reply before its watch is open. It then flushes the cache when the watch opens, and names keys only after that.
+        string? message;
+        do
+        {
+            Assert.Equal("+OK +OK", await CallAsync(all, "SET {t}secret 1, SET {t}own 1"));
+            message = await ann.ReadAsync();
+        }
+        while (message == ">[$invalidate _]");
+
+        Assert.Equal(">[$invalidate *[${t}own]]", message);
     });
 
     [Fact]

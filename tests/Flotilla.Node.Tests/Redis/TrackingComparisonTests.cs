@@ -54,20 +54,28 @@ public sealed class TrackingComparisonTests : IDisposable
     public async Task Random_commands_invalidate_every_key_that_Redis_invalidates(string options)
     {
         await using var redis = await RealRedis.StartAsync();
-        await using var node = await RealNode.StartAsync(_folder, static o => o with { RespDatabase = RedisDatabase.Named("app") });
-        using var theirs = await Clients.OpenAsync(redis.Port, options);
-        using var ours = await Clients.OpenAsync(node.Resp!.Value.Port, options);
-        var invalidations = 0;
-        for (var round = 0; round < Rounds; round++)
+        using var theirs = new Clients(
+            await RedisConnection.OpenAsync(redis.Port, protocol: 3), await RedisConnection.OpenAsync(redis.Port), options);
+        var rounds = new List<(List<(bool IsOfTracker, string Text)> Commands, HashSet<string> Expected)>();
+        while (rounds.Count < Rounds)
         {
             var commands = Enumerable.Range(0, CommandsOfRound).Select(_ => NextCommand(theirs.Caching)).ToList();
-            var expected = await theirs.RunAsync(commands);
-            var actual = await ours.RunAsync(commands);
-            Assert.True(actual.IsSupersetOf(expected), $"{string.Join("; ", commands)} invalidated {string.Join(' ', actual)}");
-            invalidations += expected.Count;
+            rounds.Add((commands, await theirs.RunAsync(commands)));
         }
 
-        Assert.InRange(invalidations, 5, int.MaxValue);
+        Assert.InRange(rounds.Sum(static round => round.Expected.Count), 5, int.MaxValue);
+
+        // The node runs in virtual time, because it invalidates everything if its process pauses for a second.
+        new SimulatedWorld(1).Run(async () =>
+        {
+            var cluster = await SimulatedCluster.StartAsync(1, change: static o => o with { RespDatabase = RedisDatabase.Named("app") });
+            using var ours = new Clients(await cluster.RedisToAsync(0, protocol: 3), await cluster.RedisToAsync(0), options);
+            foreach (var (commands, expected) in rounds)
+            {
+                var actual = await ours.RunAsync(commands);
+                Assert.True(actual.IsSupersetOf(expected), $"{string.Join("; ", commands)} invalidated {string.Join(' ', actual)}");
+            }
+        });
     }
 
     public void Dispose() => _folder.Delete(recursive: true);
@@ -93,9 +101,6 @@ public sealed class TrackingComparisonTests : IDisposable
             "ON OPTOUT" => "CLIENT CACHING NO, ",
             _ => "",
         };
-
-        public static async Task<Clients> OpenAsync(int port, string options) =>
-            new(await RedisConnection.OpenAsync(port, protocol: 3), await RedisConnection.OpenAsync(port), options);
 
         /// <summary>
         /// Runs commands, and returns the keys that were invalidated once the server is quiet. All keys are in one slot, so the

@@ -78,6 +78,9 @@ public sealed class RequestMemory(long maxBytes, TimeProvider? clock = null)
     /// <summary>Reserves bytes for an answer that can no longer be refused. If that fails, its client must be disconnected.</summary>
     public bool TryTakeForAnswer(long bytes) => TryTake(bytes, maxBytes, StalledForDisconnect);
 
+    /// <summary>Reserves bytes beyond the limit, unless that is exceeded already. So only one such answer at a time exceeds it.</summary>
+    public bool TryOverdraw(long bytes) => TryTake(bytes, maxBytes + bytes, StalledForDisconnect);
+
     /// <summary>
     /// Like <see cref="TryTakeForAnswer"/>, but leaves a quarter of the memory to requests. Thousands of clients may stall at the same
     /// moment, and must not get writes refused.

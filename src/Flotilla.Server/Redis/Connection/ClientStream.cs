@@ -306,12 +306,14 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     private async ValueTask WaitForClientAsync(Task sending, long replyBytes, bool isReserved)
     {
         ReturnPlace();
+
+        // The kernel takes only a small part of a long reply, so even the fastest client gets here.
         replyBytes = Math.Max(0, replyBytes - ReservedBytes());
         if (isReserved)
         {
             memory.Take(replyBytes);
         }
-        else if (replyBytes > 0 && !memory.TryTakeForAnswer(replyBytes))
+        else if (replyBytes > 0 && !memory.TryTakeForAnswer(replyBytes) && !memory.TryOverdraw(replyBytes))
         {
             // Throw without waiting for the send to fail, because other clients would need more buffers in the meantime.
             Abort();

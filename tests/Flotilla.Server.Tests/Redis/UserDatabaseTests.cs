@@ -1,5 +1,6 @@
 using System.Text;
 using System.Text.Json;
+using Flotilla.Node;
 using Flotilla.Node.Access;
 using Flotilla.Primitives;
 using Flotilla.Server.Requests;
@@ -26,6 +27,9 @@ public sealed class UserDatabaseTests : RedisTest
             _ = await Store.ExecuteAsync(Command.Put(Encoding.UTF8.GetBytes(key), "v"u8.ToArray()), default);
         }
 
+        // The store runs no Redis commands, so a flush must delete key by key.
+        Store.OnExecute = static (command, _) =>
+            command.Kind == CommandKind.RedisBatch ? new ValueTask<Answer>(FakeGateway.Answered(ResultCode.UnsupportedInMode)) : null;
         await StartAsync(static options => options with { ListenAsCluster = options.Listen }, isLoading: true);
         Server.Serve(new Served(Store, access.Authorizer()));
         using var sharded = await RedisConnection.OpenAsync(Server.ClusterAddress!.Value.Port);

@@ -74,9 +74,10 @@ internal static class FlushCommands
         client.NoteFlush(name);
         foreach (var (flushed, database) in withKeys.Index())
         {
-            if (await EmptyAsync(client, database, static record => ApplicationRecords.KindOf(in record) is null) is { } error)
+            var (error, hasDeleted) = await EmptyAsync(client, database, static record => ApplicationRecords.KindOf(in record) is null);
+            if (error is not null)
             {
-                return flushed > 0 && !error.StartsWith(Partly, StringComparison.Ordinal) ? Partly + error : error;
+                return flushed > 0 || hasDeleted ? Partly + error : error;
             }
         }
 
@@ -99,20 +100,23 @@ internal static class FlushCommands
     }
 
     /// <summary>Empties the client's unsharded database. Returns the error, or null.</summary>
-    private static ValueTask<string?> FlushUnshardedAsync(RedisClient client)
+    private static async ValueTask<string?> FlushUnshardedAsync(RedisClient client)
     {
         client.NoteFlush("flushdb");
-        return EmptyAsync(client, client.State.Database, static _ => true);
+        var (error, hasDeleted) = await EmptyAsync(client, client.State.Database, static _ => true);
+        return error is not null && hasDeleted ? Partly + error : error;
     }
 
-    /// <summary>Empties a database, atomically if possible. Batches delete only what passes a test. Returns the error, or null.</summary>
-    private static async ValueTask<string?> EmptyAsync(RedisClient client, RedisDatabase? database, Func<Record, bool> isToDelete)
+    /// <summary>Empties a database, atomically if possible. Batches delete only what passes a test.</summary>
+    /// <returns>The error or null, and whether a batch may have deleted keys.</returns>
+    private static async ValueTask<(string? Error, bool HasDeleted)> EmptyAsync(
+        RedisClient client, RedisDatabase? database, Func<Record, bool> isToDelete)
     {
         var mayBeAtomic = database is not null
             && client.Served.Authorizer?.HasPermission(client.State.Caller, isWrite: true, database.Prefix.Span) != false;
         if (mayBeAtomic && await FlushAtOnceAsync(client, database!) is { } answer)
         {
-            return answer.Result.Code == ResultCode.Ok ? null : RedisErrors.Of(in answer);
+            return (answer.Result.Code == ResultCode.Ok ? null : RedisErrors.Of(in answer), false);
         }
 
         return await DeleteInBatchesAsync(client, database, isToDelete);
@@ -140,12 +144,13 @@ internal static class FlushCommands
         return answer.Result.Code.MayHaveWritten() ? answer : null;
     }
 
-    /// <summary>Deletes the records that the client may write, if they pass a test. Returns the error, or null.</summary>
-    private static async ValueTask<string?> DeleteInBatchesAsync(RedisClient client, RedisDatabase? database, Func<Record, bool> isToDelete)
+    /// <summary>Deletes the records that the client may write, if they pass a test.</summary>
+    private static async ValueTask<(string? Error, bool HasDeleted)> DeleteInBatchesAsync(
+        RedisClient client, RedisDatabase? database, Func<Record, bool> isToDelete)
     {
         var hasDeleted = false;
         var error = await new Listing(client, database, default, isWrite: true).ForEachPageAsync(DeleteAsync);
-        return error is not null && hasDeleted ? Partly + error : error;
+        return (error, hasDeleted);
 
         async ValueTask<string?> DeleteAsync(IReadOnlyList<Record> page)
         {

@@ -176,7 +176,8 @@ internal sealed class RoundChoice(ClientState client, IShardDirectory shards, IM
             isOfOneShard &= shard.Shard == firstShard;
         }
 
-        (stretch.FirstShard, stretch.IsOfOneShard) = (firstShard, isOfOneShard);
+        stretch.FirstShard = firstShard;
+        stretch.IsOfOneShard = isOfOneShard;
         return true;
     }
 
@@ -228,12 +229,14 @@ internal sealed class RoundChoice(ClientState client, IShardDirectory shards, IM
             _haveLeadingReadsEnded |= command.Spans || command.Data.IsWrite;
             if (!_haveLeadingReadsEnded)
             {
-                (LeadingReads, RunsOfLeadingReads) = (Length, Runs);
+                LeadingReads = Length;
+                RunsOfLeadingReads = Runs;
             }
 
             if (command.Data.IsWrite)
             {
-                (UpToLastWrite, RunsUpToLastWrite) = (Length, Runs);
+                UpToLastWrite = Length;
+                RunsUpToLastWrite = Runs;
             }
         }
     }

@@ -363,6 +363,14 @@ public sealed partial class Raft
             isNewRejection = follower.Rejected(reply.RejectedIndex, NextToTry(reply), _now);
         }
 
+        // A follower that has applied the beginning of this log needs no snapshot. If its entries differ, it says so when it is probed,
+        // and a snapshot must not replace them first (Raft.Checksums.cs).
+        var isDueForSnapshot = follower.Flow != Flow.Snapshot && follower.Next <= Log.Base.Index;
+        if (isDueForSnapshot && reply.Checksum.Index >= Log.Base.Index && !follower.Comparison.Differs)
+        {
+            follower.ProbeFrom(Log.Base.Index.Next);
+        }
+
         if (reply.NoSpace)
         {
             // Another probe is worthwhile only if this reply shows progress.

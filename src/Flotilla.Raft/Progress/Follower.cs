@@ -270,11 +270,17 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
             _relayPauseMs = Math.Min(2 * _relayPauseMs, MaxRelayPauseMs);
         }
 
-        Next = LogIndex.Max(Match.Next, LogIndex.Min(rejected, hint));
+        ProbeFrom(LogIndex.Max(Match.Next, LogIndex.Min(rejected, hint)));
+        return true;
+    }
+
+    /// <summary>Sends one message at a time, beginning with this entry, until the follower accepts one.</summary>
+    public void ProbeFrom(LogIndex next)
+    {
+        Next = next;
         Flow = Flow.Probe;
         ProbeSent = false;
         ForgetInflight();
-        return true;
     }
 
     private void ForgetInflight()

@@ -268,7 +268,9 @@ public sealed class AgreedTimeTests
         var keys = new List<RestoredKey>();
         var reader = ImageReader.Passing((_, _, _, expiresAtMs) => ends.Add(expiresAtMs), keys.Add, nowMs);
         var block = new ArrayBufferWriter<byte>();
-        for (var writer = new ImageWriter(fleet.Leader.Replica!.Backups.TakeBackup()!); writer.TryWrite(block); block.ResetWrittenCount())
+        var backup = fleet.Leader.Replica!.Backups.TakeBackup()!;
+        fleet.Leader.Records!.MakeReadable(backup);
+        for (var writer = new ImageWriter(backup); writer.TryWrite(block); block.ResetWrittenCount())
         {
             reader.Read(block.WrittenMemory);
         }
@@ -303,7 +305,6 @@ public sealed class AgreedTimeTests
     private static Fleet Written(int nodes)
     {
         var fleet = Fleet.Led(nodes);
-        fleet.Raise(FormatLevel.AgreedTime);
         Put(fleet, "old", Minute);
         return fleet;
     }

@@ -207,12 +207,12 @@ public sealed class CommandTests
     public void A_no_op_only_moves_the_applied_index()
     {
         _log.Apply(500, Command.Put(B("a"), B("1")));
-        var digest = _log.Machine.StateDigest();
+        var digest = _log.Digest();
         var results = new List<CommandResult> { default };
         _log.Apply(new Entry(new LogIndex(2), new Term(2), EntryKind.NoOp, default), results);
         Assert.Empty(results);
         Assert.Equal(new LogIndex(2), _log.Machine.LastApplied);
-        Assert.Equal(digest, _log.Machine.StateDigest());
+        Assert.Equal(digest, _log.Digest());
     }
 
     [Fact]

@@ -89,14 +89,13 @@ public sealed class DivergenceTests
     }
 
     [Fact]
-    public void Damage_that_is_in_a_snapshot_outlasts_a_restart_and_no_snapshot_replaces_it()
+    public void Damage_that_is_in_a_checkpoint_outlasts_a_restart_and_no_snapshot_replaces_it()
     {
-        var fleet = Diverged(ShortLog);
+        var fleet = DamagedOnDisk(ShortLog);
         var odd = fleet.Nodes[2];
         odd.Replica!.Saves.RequestSnapshot();
         fleet.Run(500);
         Fleet.Kill(odd);
-        odd.HasDefect = false;
         for (var i = 0; i < 10; i++)
         {
             fleet.Leader.Replica!.ProposeTime(fleet.Clock(fleet.Leader));
@@ -104,10 +103,10 @@ public sealed class DivergenceTests
             fleet.Run(200);
         }
 
-        Assert.True(fleet.Leader.Base.Index > odd.Snapshot!.Index + 2);
+        Assert.True(fleet.Leader.Base.Index > odd.Checkpoint + 2);
         fleet.Start(odd);
         fleet.Run(10_000);
-        Assert.Equal((0, "first"), (odd.SnapshotsInstalled, KeysOf(fleet, odd)));
+        Assert.Equal((0, "second"), (odd.SnapshotsInstalled, KeysOf(fleet, odd)));
         Assert.Equal(ResultCode.ReplicaUnavailable, Put(fleet, "later"));
     }
 
@@ -125,13 +124,14 @@ public sealed class DivergenceTests
     [Fact]
     public void New_members_get_the_side_that_was_kept_although_the_log_gives_the_other()
     {
-        var fleet = Diverged();
+        var fleet = DamagedOnDisk(new ReplicaOptions());
         var kept = fleet.Nodes[2];
         Fleet.Kill(fleet.Nodes[0]);
         Fleet.Kill(fleet.Nodes[1]);
         fleet.Run(2000);
         Assert.True(kept.Replica!.Raft.Recover(fleet.Clock(kept).WallMs, fleet.Now, static _ => default));
         fleet.Step(kept);
+        fleet.ConfirmSlots(kept);
         fleet.Run(2000);
 
         var added = fleet.Nodes[0];
@@ -139,7 +139,7 @@ public sealed class DivergenceTests
         fleet.Start(added);
         Assert.Equal(ChangeOutcome.Accepted, kept.Replica.AddMember(added.Id, added.Incarnation, "", fleet.Clock(kept)));
         fleet.Run(5000);
-        Assert.Equal("first", KeysOf(fleet, added));
+        Assert.Equal("second", KeysOf(fleet, added));
         Assert.Equal(ResultCode.Ok, Put(fleet, "later"));
     }
 
@@ -218,7 +218,7 @@ public sealed class DivergenceTests
         fleet.Run(2000);
         Assert.True(witness.Replica!.Raft.Recover(fleet.Clock(witness).WallMs, fleet.Now, static _ => default));
         fleet.Step(witness);
-        AwaitLeader(fleet);
+        fleet.ConfirmSlots(witness);
         Assert.Equal(ResultCode.Ok, Put(fleet, "later"));
         Assert.Equal("a b first later", KeysOf(fleet, witness));
     }
@@ -277,17 +277,13 @@ public sealed class DivergenceTests
     }
 
     [Fact]
-    public void Equal_replicas_stay_equal_through_the_upgrade_snapshots_expiry_and_restarts()
+    public void Equal_replicas_stay_equal_through_snapshots_expiry_and_restarts()
     {
         var fleet = Fleet.Led(3, ShortLog);
         var away = fleet.Nodes[2];
         for (var i = 0; i < 300; i++)
         {
-            if (i == 50)
-            {
-                fleet.Raise(FormatLevel.Checksums);
-            }
-            else if (i == 100)
+            if (i == 100)
             {
                 Fleet.Kill(away);
                 fleet.Run(500);
@@ -337,12 +333,22 @@ public sealed class DivergenceTests
         return fleet;
     }
 
-    // n1 leads, checksums are on, and the key "first" is written.
+    // The record store of n3 has lost the key "first". All have the key "second".
+    private static Fleet DamagedOnDisk(ReplicaOptions options)
+    {
+        var fleet = Checked(new Fleet(3, options) { MayDiffer = true });
+        fleet.Run(100);
+        Assert.True(fleet.Nodes[2].Replica!.Cache!.Records.Remove("first"u8));
+        Assert.Equal(ResultCode.Ok, Put(fleet, "second"));
+        fleet.Run(2000);
+        return fleet;
+    }
+
+    // n1 leads, and the key "first" is written.
     private static Fleet Checked(Fleet fleet)
     {
         AwaitLeader(fleet);
         Assert.Same(fleet.Nodes[0], fleet.Leader);
-        fleet.Raise(FormatLevel.Checksums);
         Assert.Equal(ResultCode.Ok, Put(fleet, "first"));
         return fleet;
     }

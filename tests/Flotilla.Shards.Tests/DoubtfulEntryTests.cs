@@ -97,13 +97,13 @@ public sealed class DoubtfulEntryTests
     public void Who_still_waits_for_a_write_is_not_told_a_version_that_will_not_fit()
     {
         var fleet = Fleet.Led(3);
-        fleet.Raise(FormatLevel.Recovery);
         var survivor = fleet.Leader;
         Fleet.Isolate(survivor);
         var write = fleet.Execute(survivor, Command.Put(B("k"), B("v")));
         fleet.Until(() => survivor.Replica!.Raft.Role != Role.Leader);
         Assert.True(survivor.Replica!.Raft.Recover(fleet.Clock(survivor).WallMs, fleet.Now, static _ => default));
         Assert.Equal(ResultCode.Indeterminate, fleet.Result(write).Code);
+        fleet.ConfirmSlots(survivor);
         Assert.Equal("v", Text(fleet.Result(fleet.Get(survivor, "k")).Value));
     }
 
@@ -122,7 +122,6 @@ public sealed class DoubtfulEntryTests
     public void Stale_reads_wait_for_the_recovery()
     {
         var fleet = Fleet.Led(3, new ReplicaOptions { ApplyBytesPerFlush = 1 });
-        fleet.Raise(FormatLevel.Recovery);
         var survivor = fleet.Leader;
         Fleet.Isolate(survivor);
         _ = fleet.Execute(survivor, Command.Put(B("k"), B("never confirmed")));

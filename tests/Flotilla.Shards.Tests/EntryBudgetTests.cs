@@ -1,4 +1,3 @@
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Requests;
@@ -76,13 +75,10 @@ public sealed class EntryBudgetTests
         Assert.Equal(1, _replicas.Warm.Records.Count);
     }
 
-    [Theory]
-    [InlineData(FormatLevel.Collections)]
-    [InlineData(FormatLevel.EntryLimits)]
-    public void A_leader_spreads_copies_over_entries_and_answers_all_in_their_order(int level)
+    [Fact]
+    public void A_leader_spreads_copies_over_entries_and_answers_all_in_their_order()
     {
         var fleet = Fleet.Led(3, new ReplicaOptions { Limits = Small });
-        fleet.Raise(level);
         var ids = ExecuteTogether(fleet, [Multi(Fill), .. Enumerable.Range(0, 30).Select(Copy)]);
         var copies = ids[1..].ConvertAll(fleet.Result);
         Assert.All(copies, static result => Assert.Equal(":1", Replies(in result)));
@@ -96,7 +92,6 @@ public sealed class EntryBudgetTests
     public void A_leader_refuses_a_deletion_whose_records_grew_after_it_has_measured_them()
     {
         var fleet = Fleet.Led(3);
-        fleet.Raise(FormatLevel.EntryLimits);
         fleet.Leader.Replica!.Admission.LimitBatches(10_000, replicas: 1);
         var puts = Enumerable.Range(0, 3).Select(static i => Command.Put(B($"{{a}}{i}"), new byte[10_000]));
         var refusal = fleet.Result(ExecuteTogether(fleet, [.. puts, Multi("DEL {a}0 {a}1 {a}2")])[^1]);

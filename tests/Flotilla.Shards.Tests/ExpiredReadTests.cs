@@ -47,11 +47,10 @@ public sealed class ExpiredReadTests
     [InlineData(ShardMode.Raft)]
     [InlineData(ShardMode.Sync)]
     [InlineData(ShardMode.Chain)]
-    public void After_a_pause_of_the_machines_a_follower_sends_only_that_read_to_the_leader(ShardMode mode)
+    public void While_the_log_time_lags_a_follower_sends_only_that_read_to_the_leader(ShardMode mode)
     {
-        var fleet = Written(3, mode);
+        var fleet = ExpiredBeforeItsEntry(3, mode);
         var follower = fleet.Nodes.First(node => node != fleet.Leader);
-        Array.ForEach(fleet.Nodes, static node => node.WallOffsetMs = 3 * TtlMs);
         var (brief, lasting) = (fleet.Get(follower, "brief"), fleet.Get(follower, "lasting"));
         Assert.Equal((ResultCode.NotLeader, ResultCode.Ok), (fleet.Result(brief).Code, fleet.Result(lasting).Code));
         AssertGone(fleet, fleet.Leader);
@@ -78,7 +77,7 @@ public sealed class ExpiredReadTests
         var fleet = Written(3);
         var follower = fleet.Nodes.First(node => node != fleet.Leader);
         follower.WallOffsetMs = 3_600_000;
-        Assert.Equal(ResultCode.NotLeader, fleet.Result(fleet.Get(follower, "brief")).Code);
+        Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Get(follower, "brief")).Code);
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Get(fleet.Leader, "brief")).Code);
     }
 
@@ -86,11 +85,11 @@ public sealed class ExpiredReadTests
     [Trait("Hazard", "8")]
     public void A_record_that_a_read_has_missed_stays_away_under_a_slower_clock()
     {
-        var fleet = Written(3);
+        var fleet = ExpiredBeforeItsEntry(3);
         var leader = fleet.Leader;
-        leader.WallOffsetMs = 3 * TtlMs;
         Assert.Equal(ResultCode.NotFound, fleet.Result(fleet.Get(leader, "brief")).Code);
         Fleet.Kill(leader);
+        Array.ForEach(fleet.Nodes, static node => node.WallOffsetMs = -3 * TtlMs);
         fleet.Until(() => fleet.Nodes.Any(static node => node.Replica is { Raft.AcceptsProposals: true }));
         Assert.Equal(ResultCode.NotFound, fleet.Result(fleet.Get(fleet.Leader, "brief")).Code);
         Assert.True(fleet.Leader.Replica!.LogTimeMs > fleet.Clock(fleet.Leader).WallMs);
@@ -110,9 +109,9 @@ public sealed class ExpiredReadTests
     [Fact]
     public void A_read_that_waits_for_the_time_ends_at_its_deadline()
     {
-        var fleet = Written(1);
+        var fleet = ExpiredBeforeItsEntry(1);
         var leader = fleet.Leader;
-        (leader.DiskHangs, leader.WallOffsetMs) = (true, 3 * TtlMs);
+        leader.DiskHangs = true;
         Assert.Equal(ResultCode.NoQuorum, fleet.Result(fleet.Get(leader, "brief", deadlineMs: 50)).Code);
         Assert.Equal(0, leader.Replica!.Admission.Count);
     }
@@ -134,9 +133,19 @@ public sealed class ExpiredReadTests
         AssertGone(fleet, leader);
     }
 
-    private static Fleet Written(int nodes, ShardMode mode = ShardMode.Raft)
+    // The clocks say that the record "brief" has expired. The log does not, because it has just had an entry for the time.
+    private static Fleet ExpiredBeforeItsEntry(int nodes, ShardMode mode = ShardMode.Raft)
     {
-        var fleet = Fleet.Led(nodes, mode: mode);
+        var fleet = Written(nodes, mode, new ReplicaOptions { TimeEntrySpacingMs = 3 * TtlMs });
+        Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(fleet.Leader, Command.Put(B("earlier"), B("v"), ttlMs: 50))).Code);
+        fleet.Run(TtlMs);
+        Assert.Equal(2, fleet.Leader.Replica!.Records.Count);
+        return fleet;
+    }
+
+    private static Fleet Written(int nodes, ShardMode mode = ShardMode.Raft, ReplicaOptions? options = null)
+    {
+        var fleet = Fleet.Led(nodes, options, mode);
         fleet.Run(500);
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(fleet.Leader, Command.Put(B("brief"), B("v"), TtlMs))).Code);
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(fleet.Leader, Command.Put(B("lasting"), B("v")))).Code);

@@ -185,12 +185,12 @@ public sealed class IdempotencyTests
     [Fact]
     public void The_digest_knows_idempotency_keys()
     {
-        var before = _log.Machine.StateDigest();
+        var before = _log.Digest();
         _log.One(0, Command.Delete(B("a")).Under("id", Terms));
-        Assert.NotEqual(before, _log.Machine.StateDigest());
+        Assert.NotEqual(before, _log.Digest());
         _log.Apply(1000);
         var other = new LogOf();
         other.Apply(1000);
-        Assert.Equal(other.Machine.StateDigest(), _log.Machine.StateDigest());
+        Assert.Equal(other.Digest(), _log.Digest());
     }
 }

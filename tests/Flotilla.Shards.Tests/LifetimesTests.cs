@@ -70,7 +70,7 @@ public sealed class LifetimesTests
     [Fact]
     public void Below_the_format_level_entries_do_what_they_do_at_earlier_releases()
     {
-        var log = new LogOf();
+        var log = new LogOf(FormatLevel.Outages - 1);
         var session = log.Open(1000);
         var underKey = Command.Increment(B("n"), 1).Under("id", Terms);
         log.Apply(2000, Command.Increment(B("n"), 1).In(session, 1), underKey);
@@ -85,7 +85,6 @@ public sealed class LifetimesTests
     public void A_key_ends_in_time_on_an_idle_shard_after_few_entries(int lifeMs, int entries)
     {
         var fleet = Fleet.Led(3, new ReplicaOptions { IdempotencyKeys = Terms with { LifeMs = lifeMs } }, isQuiet: true);
-        fleet.Raise(FormatLevel.Outages);
         var nightly = Command.Increment(B("n"), 1).Under("nightly");
         Assert.Equal("1", Text(fleet.Result(fleet.Execute(fleet.Leader, nightly)).Value));
         var last = fleet.Leader.Replica!.Raft.Log.LastIndex;
@@ -103,7 +102,6 @@ public sealed class LifetimesTests
     public void A_cluster_that_is_suspended_as_a_whole_goes_on_in_its_term_and_repeats_nothing()
     {
         var fleet = Fleet.Led(3);
-        fleet.Raise(FormatLevel.Outages);
         var (leader, term) = (fleet.Leader, fleet.Leader.Replica!.Raft.Term);
         var increment = Command.Increment(B("n"), 1).Under("id");
         var first = fleet.Result(fleet.Execute(leader, increment));

@@ -1,4 +1,3 @@
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Redis;
 using Flotilla.Shards.Admission.Reads;
@@ -34,7 +33,6 @@ public sealed class ReadAtOnceTests
     public void Without_the_option_every_read_waits()
     {
         var fleet = Fleet.Led(3);
-        fleet.Raise(FormatLevel.Leases);
         RenewLease(fleet);
         Assert.Equal(Waits, Get(fleet, fleet.Leader, "a"));
     }
@@ -43,7 +41,6 @@ public sealed class ReadAtOnceTests
     public void A_leader_needs_no_lease_once_it_is_the_only_voter()
     {
         var fleet = Fleet.Led(2);
-        fleet.Raise(FormatLevel.RedisDatabases);
         var leader = fleet.Leader;
         var follower = fleet.Nodes.Single(node => node != leader);
         fleet.Result(fleet.Execute(leader, Command.Put(B("a"), B("1"))));
@@ -99,7 +96,6 @@ public sealed class ReadAtOnceTests
     private static Fleet Leased(ReplicaOptions options)
     {
         var fleet = Fleet.Led(3, options with { Raft = options.Raft with { ReadsByLease = true } });
-        fleet.Raise(FormatLevel.Leases);
         fleet.Result(fleet.Execute(fleet.Leader, Command.Put(B("a"), B("1"))));
         RenewLease(fleet);
         return fleet;

@@ -220,9 +220,9 @@ public sealed class RenewalTests
     }
 
     [Fact]
-    public void Retries_of_the_last_register_epoch_keep_their_answers_over_a_renewal()
+    public void Retries_of_the_last_register_epoch_keep_their_answers_over_a_renewal_that_keeps_the_slot_epochs()
     {
-        var log = new LogOf().Opened();
+        var log = new LogOf(FormatLevel.RenewedSlots - 1).Opened();
         var (done, lost) = (log.Value("k", "v", 5), log.Stamp(9).Version);
         log.Ended(ShardMode.Raft, done);
         _ = log.One(NowMs, Put("k"));
@@ -249,8 +249,9 @@ public sealed class RenewalTests
         var log = new LogOf();
         Assert.True(log.Step(NowMs, new ShardLogEntry.Renew(0, 5)));
         var refused = log.One(NowMs, Put("k").Under("flotilla:log:1.0:x"));
-        Assert.Equal((ResultCode.KeyExpired, $"1.{Now}"), (refused.Code, LogKeys.NameOf(refused.Version)));
-        Assert.Equal(ResultCode.Ok, log.One(NowMs, Put("k").Under($"flotilla:log:1.{Now}:x")).Code);
+        var present = $"{log.Machine.Renewal.SlotEpoch.Value}.{Now}";
+        Assert.Equal((ResultCode.KeyExpired, present), (refused.Code, LogKeys.NameOf(refused.Version)));
+        Assert.Equal(ResultCode.Ok, log.One(NowMs, Put("k").Under($"flotilla:log:{present}:x")).Code);
     }
 
     [Fact]

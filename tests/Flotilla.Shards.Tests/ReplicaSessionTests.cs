@@ -104,7 +104,7 @@ public sealed class ReplicaSessionTests
 
     [Fact]
     [Trait("Hazard", "35")]
-    public void A_clock_that_leaps_with_a_new_leader_ends_sessions_and_repeats_nothing()
+    public void A_clock_that_leaps_with_a_new_leader_repeats_nothing()
     {
         var fleet = Fleet.Led(3, new ReplicaOptions { Sessions = Terms });
         var old = fleet.Leader;
@@ -117,9 +117,8 @@ public sealed class ReplicaSessionTests
 
         Fleet.Kill(old);
         fleet.Until(() => fleet.Nodes.Any(n => n.Replica is { Raft.AcceptsProposals: true }));
-        Assert.Equal(
-            ResultCode.SessionExpired,
-            fleet.Result(fleet.Execute(fleet.Leader, Command.Increment(B("n"), 1).In(session, 1, isRetry: true))).Code);
+        var retry = Command.Increment(B("n"), 1).In(session, 1, isRetry: true);
+        Assert.Equal("1", Text(fleet.Result(fleet.Execute(fleet.Leader, retry)).Value));
         Assert.Equal("1", Text(fleet.Result(fleet.Get(fleet.Leader, "n")).Value));
     }
 
@@ -156,9 +155,6 @@ public sealed class ReplicaSessionTests
         var again = fleet.Result(fleet.Execute(fleet.Leader, retry));
 
         Assert.Equal((first.Version, "1"), (again.Version, Text(again.Value)));
-
-        // The same command as a first attempt is another write by now.
-        Assert.Equal("2", Text(fleet.Result(fleet.Execute(fleet.Leader, increment)).Value));
     }
 
     [Fact]

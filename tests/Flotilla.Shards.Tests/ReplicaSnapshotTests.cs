@@ -11,16 +11,15 @@ public sealed class ReplicaSnapshotTests
     private static readonly ReplicaOptions Small = new()
     {
         SnapshotLogBytes = 3000,
-        SnapshotRetryMs = 500,
-        Raft = new RaftOptions { LogTailBytes = 0, LogCacheBytes = 500, SnapshotChunkBytes = 1000, SnapshotBytesPerSecond = 100_000 },
+        Raft = new RaftOptions { LogTailBytes = 0, LogCacheBytes = 500, SnapshotChunkBytes = 1000 },
     };
 
     [Fact]
-    public void A_snapshot_is_taken_when_so_much_log_was_applied_and_the_log_behind_it_goes()
+    public void A_checkpoint_is_taken_when_so_much_log_was_applied_and_the_log_behind_it_goes()
     {
         var fleet = Fleet.Led(3, Small);
         Put(fleet, 100);
-        Assert.All(fleet.Nodes, node => Assert.InRange(node.SnapshotsTaken, 3, 8));
+        Assert.All(fleet.Nodes, node => Assert.InRange(node.CheckpointsBegun, 3, 8));
         fleet.Run(500);
         Assert.All(fleet.Nodes, node => Assert.InRange(node.Log.Sum(entry => (long)entry.Cost), 0, 2 * Small.SnapshotLogBytes));
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Get(fleet.Leader, "k7")).Code);
@@ -28,18 +27,18 @@ public sealed class ReplicaSnapshotTests
 
     [Fact]
     [Trait("Hazard", "26")]
-    public void A_restart_goes_on_from_snapshot_and_log_with_the_same_state()
+    public void A_restart_goes_on_from_checkpoint_and_log_with_the_same_state()
     {
         var fleet = Fleet.Led(3, Small);
         Put(fleet, 60, ttlMs: 60_000);
         fleet.Run(500);
         foreach (var node in fleet.Nodes)
         {
-            var (applied, digest) = (node.Replica!.LastApplied, node.Replica.StateDigest());
+            var (applied, digest) = (node.Replica!.LastApplied, node.Replica.StateDigest(node.Records!.All(node.Replica)));
             Fleet.Kill(node);
             fleet.Start(node);
             fleet.Until(() => node.Replica!.LastApplied >= applied);
-            Assert.True(node.Replica!.LastApplied > applied || node.Replica.StateDigest() == digest);
+            Assert.True(node.Replica!.LastApplied > applied || node.Replica.StateDigest(node.Records!.All(node.Replica)) == digest);
             fleet.Until(() => fleet.Nodes.Count(n => n.Replica!.Raft.AcceptsProposals) == 1);
         }
 
@@ -66,43 +65,27 @@ public sealed class ReplicaSnapshotTests
         Assert.Equal(1, away.SnapshotsInstalled);
         Put(fleet, 30);
         fleet.Until(() => away.Replica!.LastApplied == fleet.Leader.Replica!.LastApplied);
-        Assert.Equal(fleet.Leader.Replica!.StateDigest(), away.Replica!.StateDigest());
+        Assert.Equal(fleet.Leader.Replica!.StateDigest(), away.Replica!.StateDigest(away.Records!.All(away.Replica)));
     }
 
     [Fact]
-    public void A_received_snapshot_that_the_replica_has_gone_beyond_is_kept_and_not_loaded()
-    {
-        var fleet = Fleet.Led(3);
-        Put(fleet, 40);
-        var node = fleet.Nodes.First(node => node != fleet.Leader);
-        fleet.Until(() => node.Replica!.Records.Count == 40);
-        var replica = node.Replica!;
-        var overtaken = new SnapshotMeta(replica.LastApplied, replica.LastTerm, Id: 7, Bytes: 100);
-        var state = Image.Images.Read(Image.Images.Blocks(replica.Backups.TakeBackup()!)).Machine;
-        Put(fleet, 3);
-        fleet.Until(() => replica.LastApplied == fleet.Leader.Replica!.LastApplied);
-        replica.Saves.InstallFile(overtaken, state, replica.Raft.Configuration, fleet.Clock(node));
-        Assert.Equal((overtaken, fleet.Leader.Replica!.StateDigest()), (replica.Raft.Files.Newest, replica.StateDigest()));
-    }
-
-    [Fact]
-    public void A_snapshot_that_could_not_be_written_is_taken_again_after_a_pause()
+    public void A_checkpoint_that_could_not_be_written_is_taken_again_after_a_pause()
     {
         var fleet = Fleet.Led(1, Small);
-        fleet.Leader.FailSnapshots = 2;
+        fleet.Leader.FailCheckpoints = 2;
         Put(fleet, 20);
         fleet.Run(100);
-        Assert.Equal(1, fleet.Leader.SnapshotsTaken);
+        Assert.Equal(1, fleet.Leader.CheckpointsBegun);
         fleet.Run(2000);
-        Assert.Equal(3, fleet.Leader.SnapshotsTaken);
-        Assert.NotNull(fleet.Leader.Snapshot);
+        Assert.Equal(3, fleet.Leader.CheckpointsBegun);
+        Assert.NotEqual(LogIndex.Zero, fleet.Leader.Checkpoint);
         fleet.Run(60_000);
-        Assert.Equal(3, fleet.Leader.SnapshotsTaken);
+        Assert.Equal(3, fleet.Leader.CheckpointsBegun);
     }
 
     [Fact]
     [Trait("Hazard", "29")]
-    public void Asking_again_and_again_takes_one_snapshot_at_a_time_and_none_of_the_same_state()
+    public void Asking_again_and_again_takes_one_checkpoint_at_a_time()
     {
         var fleet = Fleet.Led(1);
         var leader = fleet.Leader;
@@ -114,16 +97,13 @@ public sealed class ReplicaSnapshotTests
         }
 
         fleet.Run(1000);
-        Assert.InRange(leader.SnapshotsTaken, 1, 2);
-        var taken = leader.SnapshotsTaken;
+        Assert.InRange(leader.CheckpointsBegun, 1, 2);
+        var taken = leader.CheckpointsBegun;
+        Put(fleet, 1);
         leader.Replica!.Saves.RequestSnapshot();
         fleet.Run(1000);
-        Assert.Equal(taken, leader.SnapshotsTaken);
-        Put(fleet, 1);
-        leader.Replica.Saves.RequestSnapshot();
-        fleet.Run(1000);
-        Assert.Equal(taken + 1, leader.SnapshotsTaken);
-        Assert.Equal(leader.Replica.LastApplied, leader.Snapshot!.Index);
+        Assert.Equal(taken + 1, leader.CheckpointsBegun);
+        Assert.Equal(leader.Replica.LastApplied, leader.Checkpoint);
     }
 
     private static void Put(Fleet fleet, int count, long ttlMs = 0)

@@ -116,6 +116,8 @@ public sealed class ReplicaStepDownTests
         // As in figure 8 of the Raft paper, the entry that is applied at the index has a lower term than the waiting one.
         var fleet = Fleet.Led(3);
         var a = fleet.Leader;
+        fleet.Result(fleet.Execute(a, Command.Put(B("first"), B("a")))); // A leader takes writes at once only if the log has a time.
+        fleet.Run(100);
         Fleet.Isolate(a);
         RequestId[] older = [fleet.Execute(a, Command.Put(B("x"), B("a")), 20_000), fleet.Execute(a, Command.Put(B("y"), B("a")), 20_000)];
 

@@ -76,10 +76,10 @@ public sealed class RestoredKeysTests
         }
 
         Assert.Equal(300, Restore(400));
-        var digest = _new.Machine.StateDigest();
+        var digest = _new.Digest();
         Assert.Equal(300, _new.Machine.IdempotencyKeyCount);
         Assert.Equal(300, Restore(400));
-        Assert.Equal(digest, _new.Machine.StateDigest());
+        Assert.Equal(digest, _new.Digest());
         for (var i = 0; i < 300; i++)
         {
             var delete = Command.Delete(B($"k{i}")).Under($"id {i}", Terms);
@@ -140,7 +140,14 @@ public sealed class RestoredKeysTests
     {
         _old.One(1000, Command.Put(B("k"), B("v")).Under("id", new KeyTerms(long.MaxValue, 1 << 20)));
         Assert.Equal(1, Restore(2000));
-        _new.Apply(1999 + RestoredKeys.MaxLifeMs);
+
+        // One jump of the time would count as an outage.
+        const int Steps = 32;
+        for (var step = 1; step <= Steps; step++)
+        {
+            _new.Apply(1999 + (RestoredKeys.MaxLifeMs * step / Steps));
+        }
+
         Assert.Equal(1, _new.Machine.IdempotencyKeyCount);
         _new.Apply(2000 + RestoredKeys.MaxLifeMs);
         Assert.Equal(0, _new.Machine.IdempotencyKeyCount);

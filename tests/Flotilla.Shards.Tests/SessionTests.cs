@@ -89,9 +89,9 @@ public sealed class SessionTests
     {
         var log = new LogOf(new BTree(), [Slot.Of("mine"u8)]);
         var session = log.Open(0, Terms);
-        var digest = log.Machine.StateDigest();
+        var digest = log.Digest();
         Assert.Equal(ResultCode.NotOwner, log.One(0, Command.Put(B("other"), B("1")).In(session, 3, mark: 3)).Code);
-        Assert.Equal(digest, log.Machine.StateDigest());
+        Assert.Equal(digest, log.Digest());
         Assert.Equal(ResultCode.Ok, log.One(0, Command.Put(B("mine"), B("1")).In(session, 2)).Code);
         Assert.Equal(1, log.Machine.RecordedResultCount);
     }
@@ -170,12 +170,12 @@ public sealed class SessionTests
 
     [Fact]
     [Trait("Hazard", "35")]
-    public void A_leap_of_the_log_time_ends_sessions_but_never_repeats_a_write()
+    public void A_leap_of_the_log_time_never_repeats_a_write()
     {
         var session = _log.Open(0);
         _log.Apply(0, Command.Increment(B("n"), 1).In(session, 1));
         _log.Apply(100L * 365 * 86_400_000);
-        Assert.Equal(ResultCode.SessionExpired, _log.One(5, Command.Increment(B("n"), 1).In(session, 1, isRetry: true)).Code);
+        Assert.Equal("1", Text(_log.One(5, Command.Increment(B("n"), 1).In(session, 1, isRetry: true)).Value));
         var next = _log.Open(5);
         Assert.NotEqual(session, next);
         Assert.Equal("2", Text(_log.One(5, Command.Increment(B("n"), 1).In(next, 1)).Value));
@@ -255,14 +255,14 @@ public sealed class SessionTests
     [Fact]
     public void The_digest_knows_sessions_marks_and_results()
     {
-        var digests = new HashSet<ulong> { _log.Machine.StateDigest() };
+        var digests = new HashSet<ulong> { _log.Digest() };
         var session = _log.Open(0);
-        Assert.True(digests.Add(_log.Machine.StateDigest()));
+        Assert.True(digests.Add(_log.Digest()));
         _log.Apply(0, Command.Delete(B("a")).In(session, 1));
-        Assert.True(digests.Add(_log.Machine.StateDigest()));
+        Assert.True(digests.Add(_log.Digest()));
         _log.Apply(0, Command.Delete(B("a")).In(session, 1, mark: 1));
-        Assert.True(digests.Add(_log.Machine.StateDigest()));
+        Assert.True(digests.Add(_log.Digest()));
         _log.Apply(0, Command.CloseSession(session));
-        Assert.False(digests.Add(_log.Machine.StateDigest()));
+        Assert.False(digests.Add(_log.Digest()));
     }
 }

@@ -1,4 +1,6 @@
+using Flotilla.Primitives;
 using Flotilla.Testing;
+using Flotilla.Topology;
 
 namespace Flotilla.Simulation.Tests;
 
@@ -52,9 +54,9 @@ public sealed class SimulationTests
             "shard born", "shard leaves", "shard returns", "meddling",
             "struck moves", "strike at Begin", "strike at Receive", "strike at Stage", "strike at Prepare", "strike at Freeze",
             "accepted move", "unfrozen move", "step Cancel", "step Abort", "step Purge",
-            "slot moving", "not owner", "write in doubt follows its slot", "flipped bit in gossip", "installed snapshot",
+            "slot moving", "not owner", "write in doubt follows its slot", "flipped bit in gossip", "installed stream",
             "wrong map", "session opened ahead", "page", "page of several rounds", "rushed write", "replica taken away",
-            "source left uninformed", "ring upgraded",
+            "source left uninformed",
         ];
         var wanted = Coverage.Of(events).And(100, "accepted move");
         SeedBlock.Of(SeedWithMoves, quick: 3, full: 12, soak: 24).Pass(wanted);
@@ -107,7 +109,7 @@ public sealed class SimulationTests
     {
         string[] events =
         [
-            "retry in a session", "retry under a key", "accepted move", "switch to Sync", "installed snapshot",
+            "retry in a session", "retry under a key", "accepted move", "switch to Sync", "installed stream",
             "users changed", "users copied",
         ];
         var wanted = Coverage.Of(events).And(1_000, "transfer").And(250, "doomed transfer");
@@ -122,7 +124,7 @@ public sealed class SimulationTests
     {
         string[] events =
         [
-            "long outage", "suspended cluster", "clock hours ahead", "wall clock jump", "installed snapshot", "accepted move",
+            "long outage", "suspended cluster", "clock hours ahead", "wall clock jump", "installed stream", "accepted move",
             "record expired", "record not yet expired",
         ];
         var wanted = new Coverage().And(5, events).And(300, "repeated after an outage");
@@ -164,7 +166,7 @@ public sealed class SimulationTests
         string[] events =
         [
             "read", "read for apply", "read for registers", "failed read", "failed checkpoint of records",
-            "accepted move", "step Purge", "epoch Ended", "recovery", "transfer", "installed snapshot",
+            "accepted move", "step Purge", "epoch Ended", "recovery", "transfer", "installed stream",
         ];
         SeedBlock.Of(SimulationOptions.FirstWithCaches, quick: 3, full: 10, soak: 20).Pass(Coverage.Of(events));
     }
@@ -175,6 +177,25 @@ public sealed class SimulationTests
     {
         string[] events = ["installed stream", "strike at a stream", "damaged chunk", "failed import", "unreadable stream"];
         SeedBlock.Of(SimulationOptions.FirstWithStreams, quick: 2, full: 10, soak: 20).Pass(Coverage.Of(events));
+    }
+
+    [Fact]
+    [Trait("Hazard", "70")]
+    public void During_an_upgrade_under_all_faults_no_node_holds_what_its_release_cannot_read()
+    {
+        string[] events = ["start of the earlier release", "earlier release refuses its data", "format level raised"];
+        SeedBlock.Of(SimulationOptions.FirstWithUpgrades, quick: 2, full: 10, soak: 20).Pass(Coverage.Of(events));
+    }
+
+    [Fact]
+    public void Every_seed_but_those_of_upgrades_begins_as_a_new_cluster_does()
+    {
+        // The step is a prime, so that the sample meets all remainders by which seeds choose their settings.
+        for (ulong seed = 1; seed < SimulationOptions.FirstWithUpgrades; seed += 97)
+        {
+            var options = SimulationOptions.For(seed);
+            Assert.Equal((FormatLevel.Newest, Ring.Newest, false), (options.FirstLevel, options.FirstRing, options.MixedReleases));
+        }
     }
 
     [Fact]
@@ -265,7 +286,6 @@ public sealed class SimulationTests
             HasPrescribedFault = false,
             Noise = 0,
             Lasting = false,
-            MixedReleases = false,
             ThinkMs = 80,
         });
         Assert.Null(result.Failure);
@@ -296,7 +316,7 @@ public sealed class SimulationTests
         string[] events =
         [
             "power loss", "kill", "torn batch", "wipe", "fetch", "damage", "damage refused",
-            "snapshot", "torn snapshot", "installed snapshot", "change of mind", "add", "remove", "wiped node is whole again",
+            "checkpoint of records", "torn checkpoint of records", "installed stream", "change of mind", "add", "remove", "wiped node is whole again",
             "struck changes", "session", "session expired", "write without capacity for a session",
             "retry in a session", "retry under a key", "answered after a retry", "answered after retries",
             "quiet", "woken", "leader silent", "quorum silent",

@@ -1,5 +1,4 @@
 using Flotilla.Linearizability;
-using Flotilla.Primitives;
 using Flotilla.Simulation.Faults;
 using Flotilla.Simulation.Moves;
 using Flotilla.Simulation.WholeNodes.Runs;
@@ -98,11 +97,7 @@ public static class Simulation
         shards.Begin();
         modes.Begin();
         world.Releases?.Begin();
-        if (world.Options.FirstLevel >= FormatLevel.Access)
-        {
-            world.Users?.Begin();
-        }
-
+        world.Users?.Begin();
         world.Scheduler.RunUntil(world.Options.Seconds * 1_000_000L);
         nemesis.Heal();
         world.Releases?.End();

@@ -45,6 +45,9 @@ public sealed record SimulationOptions
     /// <summary>From this seed on leaders serve reads by leases, in the same kinds of runs.</summary>
     public const ulong FirstWithLeases = 4_800_001;
 
+    /// <summary>From this seed on clusters begin at the previous format level and are upgraded, in several kinds of runs in turn.</summary>
+    public const ulong FirstWithUpgrades = 4_900_001;
+
     /// <summary>Monotonic clocks have any rate, also 0 (<see cref="Faults.ClockStrikes"/>).</summary>
     public bool BrokenClocks { get; init; }
 
@@ -54,8 +57,8 @@ public sealed record SimulationOptions
     /// <summary>Streams are frequent, and are interrupted (<see cref="Faults.StreamStrikes"/>).</summary>
     public bool Streams { get; init; }
 
-    /// <summary>The largest cache of a replica (<see cref="Nodes.SimulatedRecords"/>); 0 if all records are in memory.</summary>
-    public long CacheBytes { get; init; }
+    /// <summary>The cache of a replica holds only a few of its records (<see cref="Nodes.SimulatedRecords"/>). Otherwise all fit.</summary>
+    public bool TinyCaches { get; init; }
 
     /// <summary>How many nodes the cluster has.</summary>
     public int Nodes { get; init; } = 3;
@@ -105,9 +108,6 @@ public sealed record SimulationOptions
     /// In the end the whole cluster is lost, and a new one with the same flags gets data from a backup (<see cref="Faults.Restore"/>).
     /// </summary>
     public bool IsRestored { get; init; }
-
-    /// <summary>No version is ever given twice. Below level 6 a recovery may repeat versions.</summary>
-    public bool RenewsVersions => !LostMajorities || (FirstRing != Ring.First && FirstLevel >= FormatLevel.Recovery);
 
     /// <summary>Wall clocks are wrong from the start.</summary>
     public bool SkewedClocks { get; init; }
@@ -163,10 +163,10 @@ public sealed record SimulationOptions
     public bool MixedReleases { get; init; }
 
     /// <summary>The first version of the ring.</summary>
-    public int FirstRing { get; init; } = Ring.First;
+    public int FirstRing { get; init; } = Ring.Newest;
 
     /// <summary>The first format level, if the ring allows it.</summary>
-    public int FirstLevel { get; init; } = FormatLevel.First;
+    public int FirstLevel { get; init; } = FormatLevel.Newest;
 
     /// <summary>Clients transfer between counters of one slot (<see cref="Workload.Transfers"/>).</summary>
     public bool Transfers { get; init; }
@@ -188,6 +188,11 @@ public sealed record SimulationOptions
     /// <summary>The settings for a seed.</summary>
     public static SimulationOptions For(ulong seed)
     {
+        if (seed >= FirstWithUpgrades)
+        {
+            return WithUpgrade(seed);
+        }
+
         if (seed >= FirstWithBrokenClocks)
         {
             return WithClockStrikes(seed, leases: seed >= FirstWithLeases);
@@ -202,7 +207,7 @@ public sealed record SimulationOptions
         {
             ulong[] kinds = [FirstWithMoves, FirstWithRegisters, FirstWithLostMajorities, FirstWithTransfers, FirstWithOutages];
             var (round, kind) = Math.DivRem(seed - FirstWithCaches, (ulong)kinds.Length);
-            return For(kinds[kind] + round) with { CacheBytes = 1500 };
+            return For(kinds[kind] + round) with { TinyCaches = true };
         }
 
         var chance = new Chance(seed ^ 0x5EEDF00D);
@@ -238,7 +243,6 @@ public sealed record SimulationOptions
                     once.Hit(0.15) ? 4 + once.Below(30) : SessionTerms.Default.MaxResults),
                 IdempotencyKeys = new KeyTerms(10 * 3_600_000, once.Hit(0.1) ? once.Between(2_000, 40_000) : KeyTerms.Default.MaxBytes),
                 SnapshotLogBytes = snapshots ? other.Between(1_000, 20_000) : 64 << 20,
-                SnapshotRetryMs = 500,
                 MaxEntryBytes = tight ? 300 : 256 << 10,
                 Raft = new RaftOptions
                 {
@@ -247,7 +251,6 @@ public sealed record SimulationOptions
                     MaxLagBytes = once.Hit(0.5) ? 0 : 256 << 20,
                     FullDiskBytes = other.Hit(0.7) ? 0 : 500,
                     SnapshotChunkBytes = other.Hit(0.5) ? 700 : 256 << 10,
-                    SnapshotBytesPerSecond = (int)other.Between(20_000, 2_000_000),
                     SnapshotTimeoutMs = 3_000,
                     LogCacheBytes = chance.Hit(0.5) ? 2000 : 8 << 20,
                     MaxAppendBytes = !tight ? 1 << 20 : chance.Hit(0.5) ? 1 : 80 + chance.Below(800),
@@ -273,8 +276,6 @@ public sealed record SimulationOptions
             {
                 Outages = true,
                 Lasting = false,
-                FirstRing = Ring.Newest,
-                FirstLevel = FormatLevel.Outages,
                 Replica = options.Replica with { Sessions = SessionTerms.Default, IdempotencyKeys = KeyTerms.Default },
             };
         }
@@ -283,12 +284,7 @@ public sealed record SimulationOptions
         {
             options = seed % 4 < 2 ? WithMoves(options, new Chance(seed ^ 0x4A4D0FF5)) : options;
             options = seed % 3 == 0 ? WithModes(options, new Chance(seed ^ 0x0C4A1F0D)) : options;
-            return options with
-            {
-                Transfers = true,
-                FirstRing = Ring.Newest,
-                FirstLevel = seed % 2 == 0 ? FormatLevel.Newest : FormatLevel.Access,
-            };
+            return options with { Transfers = true };
         }
 
         if (seed >= FirstWithLostMajorities)
@@ -301,9 +297,7 @@ public sealed record SimulationOptions
                 Members = true,
                 Wipes = false,
                 Lasting = false,
-                FirstRing = seed % 5 == 0 ? Ring.First : Ring.Newest,
-                FirstLevel = FormatLevel.Newest,
-                IsRestored = seed % 5 != 0,
+                IsRestored = true,
             };
         }
 
@@ -332,20 +326,15 @@ public sealed record SimulationOptions
         var moves = seed >= FirstWithModes ? seed % 4 == 0 : seed >= FirstWithMoves;
         options = moves ? WithMoves(options, new Chance(seed ^ 0x4A4D0FF5)) : options;
         options = seed >= FirstWithModes ? WithModes(options, new Chance(seed ^ 0x0C4A1F0D)) : options;
-        options = seed >= FirstWithRegisters ? WithRegisters(options, new Chance(seed ^ 0x9E615BE5)) : options;
+        return seed >= FirstWithRegisters ? WithRegisters(options, new Chance(seed ^ 0x9E615BE5)) : options;
+    }
 
-        // Runs with a lasting fault have no other changes.
-        var mixed = !options.Lasting && new Chance(seed ^ 0x0E1EA5E5).Hit(0.5);
-        var ring = new Chance(seed ^ 0x0000A4C5);
-        return options with
-        {
-            MixedReleases = mixed,
-            FirstRing = !mixed && ring.Hit(0.4) ? Ring.Newest : Ring.First,
-
-            // Counts only with the newest ring.
-            FirstLevel = seed % 3 == 0 ? FormatLevel.Newest : options.Registers ? FormatLevel.Access : FormatLevel.First,
-            RingUpgradeUs = options.Moves && !mixed && ring.Hit(0.6) ? ring.Between(500_000, 10_000_000) : 0,
-        };
+    // Runs with a lasting fault have no other changes, so these runs have none.
+    private static SimulationOptions WithUpgrade(ulong seed)
+    {
+        ulong[] kinds = [1, FirstWithMoves, FirstWithModes, FirstWithRegisters, FirstWithTransfers];
+        var (round, kind) = Math.DivRem(seed - FirstWithUpgrades, (ulong)kinds.Length);
+        return For(kinds[kind] + round) with { MixedReleases = true, FirstLevel = Faults.Releases.Earlier, Lasting = false };
     }
 
     private static SimulationOptions WithStreams(ulong seed)
@@ -354,23 +343,21 @@ public sealed record SimulationOptions
         var (round, kind) = Math.DivRem(seed - FirstWithStreams, (ulong)kinds.Length);
         var options = For(kinds[kind] + round);
         var raft = options.Replica.Raft with { SnapshotChunkBytes = 200, StreamLeadBytes = seed % 3 == 0 ? 1000 : 1 << 30 };
-        options = options with
+        return options with
         {
             Streams = true,
-            CacheBytes = 1500,
+            TinyCaches = true,
             Lasting = false,
             FaultEveryMs = 2 * options.FaultEveryMs,
             Replica = options.Replica with { Raft = raft },
         };
-        return options.MixedReleases ? options : options with { FirstRing = Ring.Newest, FirstLevel = FormatLevel.Newest };
     }
 
     private static SimulationOptions WithClockStrikes(ulong seed, bool leases)
     {
         ulong[] kinds = [1, 5_002, FirstWithMoves, FirstWithModes, FirstWithRegisters, FirstWithLostMajorities];
         var (round, kind) = Math.DivRem(seed - (leases ? FirstWithLeases : FirstWithBrokenClocks), (ulong)kinds.Length);
-        var options = For(kinds[kind] + round) with { Leases = leases, BrokenClocks = !leases };
-        return options.MixedReleases ? options : options with { FirstRing = Ring.Newest, FirstLevel = FormatLevel.Newest };
+        return For(kinds[kind] + round) with { Leases = leases, BrokenClocks = !leases };
     }
 
     // Limits are small, so that each one is reached sometimes. In some runs epochs are soon renewed, because their overlays are full.

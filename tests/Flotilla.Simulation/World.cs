@@ -56,6 +56,7 @@ public sealed class World
         Committed = new CommittedLog();
         States = new SameState();
         Reads = new ReadsAreConfirmed(Scheduler);
+        History = history ?? new OneHistory(isOneLog: !options.Moves && !options.Modes && !options.Registers && !options.Transfers);
         Invariants =
         [
             Elections,
@@ -72,13 +73,8 @@ public sealed class World
             new UncommittedIsBounded(options.Replica.Raft.MaxUncommittedBytes),
             new FullMemoryIsSpared(),
             new NobodyIsAccused(),
+            History,
         ];
-
-        if (options.RenewsVersions)
-        {
-            History = history ?? new OneHistory(isOneLog: !options.Moves && !options.Modes && !options.Registers && !options.Transfers);
-            Invariants = [.. Invariants, History];
-        }
 
         if (options.MixedReleases)
         {
@@ -168,8 +164,8 @@ public sealed class World
     /// <summary>Ledgers with transfers between their accounts; may be empty.</summary>
     public IReadOnlyList<Ledger> Ledgers { get; } = [];
 
-    /// <summary>What clients may hold; null in runs where versions may repeat.</summary>
-    public OneHistory? History { get; }
+    /// <summary>What clients may hold.</summary>
+    public OneHistory History { get; }
 
     /// <summary>Acknowledged writes in async may be lost, because a switch was forced or a disk was lost.</summary>
     public bool MayLose { get; set; }

@@ -9,13 +9,16 @@ namespace Flotilla.Shards.State;
 /// </summary>
 internal static class StateHash
 {
-    public static ulong Of(StateMachine machine, IRecordView records)
+    /// <param name="machine">The state.</param>
+    /// <param name="records">All its records.</param>
+    /// <param name="checksum">The checksum of its log, which changes with every entry; none to compare the results of two logs.</param>
+    public static ulong Of(StateMachine machine, IRecordView records, Raft.Checksum checksum)
     {
         var hash = new StableHash(0);
         hash.Add((ulong)machine.LogTimeMs);
-        if (!machine.Checksum.IsNone)
+        if (!checksum.IsNone)
         {
-            hash.Add(machine.Checksum.Value);
+            hash.Add(checksum.Value);
         }
 
         foreach (var (epoch, slotCount) in machine.Ownership.Slots.Runs())

@@ -360,7 +360,7 @@ public sealed partial class StateMachine
     /// Equal on all replicas that have applied the same entries, which the simulator checks. Takes time linear in the data.
     /// </summary>
     /// <param name="records">A view of all records, if some are on disk.</param>
-    public ulong StateDigest(IRecordView? records = null) => StateHash.Of(this, records ?? _store);
+    public ulong StateDigest(IRecordView? records = null) => StateHash.Of(this, records ?? _store, Checksum);
 
     private bool IsHeldByScript(ReadOnlySpan<byte> key) => Guards.Holds.Any && Guards.Holds.Has(Slot.Of(key));
 

@@ -6,8 +6,12 @@ namespace Flotilla.Raft.Tests.Scenarios;
 /// <summary>One node of a scenario: a Raft replica, its clock, and a disk that loses unsynced writes at a crash.</summary>
 internal sealed class Host(NodeId id, IReadOnlyList<NodeId> voters, ScenarioWorld world)
 {
+    /// <summary>The length of every stream.</summary>
+    private const long StateBytes = 100;
+
     private readonly List<Effect.Persist> _unsynced = [];
     private readonly List<Effect.Send> _waiting = [];
+    private readonly Dictionary<ulong, (SnapshotMeta Snapshot, long Offset)> _streams = [];
     private ulong _synced;
 
     public NodeId Id { get; } = id;
@@ -37,11 +41,11 @@ internal sealed class Host(NodeId id, IReadOnlyList<NodeId> voters, ScenarioWorl
 
     public LogBase DiskBase { get; private set; }
 
-    /// <summary>The newest snapshot on the disk.</summary>
+    /// <summary>The newest checkpoint on the disk.</summary>
     public SnapshotMeta? Snapshot { get; private set; }
 
-    /// <summary>Whether receivers find the snapshot damaged.</summary>
-    public bool SnapshotDamaged { get; set; }
+    /// <summary>Whether the next chunk of a stream can't be imported.</summary>
+    public bool FailsImport { get; set; }
 
     public List<string> Applied { get; } = [];
 
@@ -108,16 +112,16 @@ internal sealed class Host(NodeId id, IReadOnlyList<NodeId> voters, ScenarioWorl
         Raft = null;
         _unsynced.Clear();
         _waiting.Clear();
+        _streams.Clear();
         DiskHeld = false;
     }
 
-    /// <summary>Takes a snapshot of the applied state, which is durable at once.</summary>
-    public void TakeSnapshot(long bytes)
+    /// <summary>Takes a checkpoint of the applied state, which is durable at once.</summary>
+    public void TakeCheckpoint()
     {
-        Snapshot = world.AddSnapshot(
-            AppliedIndex, Raft!.Log.TermAt(AppliedIndex)!.Value, bytes, Applied, Raft.ConfigurationAt(AppliedIndex));
-        SnapshotDamaged = false;
-        Raft.SnapshotTaken(Snapshot, Now);
+        RememberState();
+        Snapshot = new SnapshotMeta(AppliedIndex, Raft!.Log.TermAt(AppliedIndex)!.Value, Id: 0, Bytes: 0) { IsCheckpoint = true };
+        Raft.CheckpointTaken(AppliedIndex, Now);
     }
 
     public void Wipe(Incarnation incarnation)
@@ -150,7 +154,7 @@ internal sealed class Host(NodeId id, IReadOnlyList<NodeId> voters, ScenarioWorl
     /// <summary>Carries out all effects. Syncs at once unless the disk is held.</summary>
     public void Pump()
     {
-        while (Raft?.TakeEffects() is { Count: > 0 } effects)
+        while (TakeEffects() is { Count: > 0 } effects)
         {
             foreach (var effect in effects.ToArray())
             {
@@ -190,6 +194,30 @@ internal sealed class Host(NodeId id, IReadOnlyList<NodeId> voters, ScenarioWorl
         Raft!.Persisted(new PersistSequence(done), Now);
     }
 
+    private IReadOnlyList<Effect>? TakeEffects()
+    {
+        if (Raft is { Role: Role.Leader }
+            && Raft.StreamSender.TryBegin(AppliedIndex, Raft.Log.TermAt(AppliedIndex) ?? default, StateBytes, Now) is { } stream)
+        {
+            world.Say($"{Id} opens a stream of {stream}");
+            RememberState();
+            _streams.Add(stream.Id, (stream, 0));
+            ReadChunk(stream.Id);
+        }
+
+        return Raft?.TakeEffects();
+    }
+
+    private void RememberState() => world.AddState(AppliedIndex, Applied, Raft!.ConfigurationAt(AppliedIndex));
+
+    private void ReadChunk(ulong id)
+    {
+        var (snapshot, offset) = _streams[id];
+        var length = (int)Math.Min(Options.SnapshotChunkBytes, snapshot.Bytes - offset);
+        _streams[id] = (snapshot, offset + length);
+        Raft!.StreamSender.ChunkRead(id, new byte[length], crc: 0);
+    }
+
     private void Carry(Effect effect)
     {
         switch (effect)
@@ -221,15 +249,15 @@ internal sealed class Host(NodeId id, IReadOnlyList<NodeId> voters, ScenarioWorl
                 Disk.RemoveAll(e => e.Index <= release.Through);
                 DiskBase = new LogBase(release.Through, Raft!.Log.TermAt(release.Through)!.Value);
                 break;
-            case Effect.ReadSnapshot read:
-                var length = (int)Math.Min(read.MaxBytes, read.Snapshot.Bytes - read.Offset);
-                Raft!.Files.ChunkRead(read.To, read.Snapshot.Id, read.Offset, new byte[length], SnapshotDamaged ? 1u : 0, Now);
+            case Effect.ReadStream read:
+                ReadChunk(read.Id);
                 break;
-            case Effect.StoreSnapshot store:
-                Receive(store);
+            case Effect.CloseStream close:
+                world.Say($"{Id} closes its stream of {_streams[close.Id].Snapshot}");
+                _streams.Remove(close.Id);
                 break;
-            case Effect.DropSnapshot drop:
-                world.Say($"{Id} drops snapshot {drop.Snapshot}");
+            case Effect.ImportChunk chunk:
+                Import(chunk);
                 break;
             case Effect.ConfigurationChanged changed:
                 world.Say($"{Id} goes by {{{changed.Configuration}}}");
@@ -242,22 +270,22 @@ internal sealed class Host(NodeId id, IReadOnlyList<NodeId> voters, ScenarioWorl
         }
     }
 
-    private void Receive(Effect.StoreSnapshot store)
+    private void Import(Effect.ImportChunk chunk)
     {
-        var (snapshot, next) = (store.Snapshot, store.Offset + store.Data.Length);
-        if (next < snapshot.Bytes)
+        var snapshot = chunk.Snapshot;
+        if (FailsImport)
         {
-            Raft!.Files.ChunkStored(snapshot.Id, next);
+            FailsImport = false;
+            world.Say($"{Id} can't import snapshot {snapshot}");
+            Raft!.StreamReceiver.Failed(chunk.Stream);
+            return;
         }
-        else if (store.Crc != 0)
+
+        var storedBytes = chunk.Offset + chunk.Data.Length;
+        Raft!.StreamReceiver.Stored(chunk.Stream, storedBytes);
+        if (storedBytes == snapshot.Bytes && Raft.StreamReceiver.TryBeginInstall(chunk.Stream))
         {
-            world.Say($"{Id} can't verify snapshot {snapshot}");
-            Raft!.Files.ChunkStored(snapshot.Id, 0);
-        }
-        else
-        {
-            Raft!.Files.ChunkStored(snapshot.Id, next);
-            Snapshot = snapshot;
+            Snapshot = new SnapshotMeta(snapshot.Index, snapshot.Term, Id: 0, Bytes: 0) { IsCheckpoint = true };
             Load(snapshot);
             world.Say($"{Id} installs snapshot {snapshot}");
             Raft.SnapshotInstalled(snapshot, world.ConfigurationOf(snapshot), Now);

@@ -19,7 +19,7 @@ internal sealed class ScenarioWorld : StoryWorld
     private readonly Dictionary<LogIndex, Entry> _applied = [];
     private readonly HashSet<Incarnation> _shutOut = [];
     private long _wallMs;
-    private readonly Dictionary<ulong, (string[] Applied, Configuration Configuration)> _snapshots = [];
+    private readonly Dictionary<LogIndex, (string[] Applied, Configuration Configuration)> _states = [];
     private RaftOptions _options = new() { ListenMs = 0 }; // By default a started node votes without asking the others first.
     private ulong _seed = 1;
     private ulong _incarnations = 100;
@@ -60,17 +60,13 @@ internal sealed class ScenarioWorld : StoryWorld
         _applied[entry.Index] = entry;
     }
 
-    /// <summary>Gives a snapshot of the applied entries an id.</summary>
-    public SnapshotMeta AddSnapshot(LogIndex index, Term term, long bytes, IEnumerable<string> applied, Configuration configuration)
-    {
-        var snapshot = new SnapshotMeta(index, term, (ulong)_snapshots.Count + 1, bytes);
-        _snapshots[snapshot.Id] = ([.. applied], configuration);
-        return snapshot;
-    }
+    /// <summary>Remembers the state after a committed entry, which a checkpoint or a stream stands for.</summary>
+    public void AddState(LogIndex index, IEnumerable<string> applied, Configuration configuration) =>
+        _states[index] = ([.. applied], configuration);
 
-    public IReadOnlyList<string> StateOf(SnapshotMeta snapshot) => _snapshots[snapshot.Id].Applied;
+    public IReadOnlyList<string> StateOf(SnapshotMeta snapshot) => _states[snapshot.Index].Applied;
 
-    public Configuration ConfigurationOf(SnapshotMeta snapshot) => _snapshots[snapshot.Id].Configuration;
+    public Configuration ConfigurationOf(SnapshotMeta snapshot) => _states[snapshot.Index].Configuration;
 
     protected override void Carry(string[] words)
     {
@@ -183,12 +179,12 @@ internal sealed class ScenarioWorld : StoryWorld
                     : "refused");
                 At(words[1]).Pump();
                 break;
-            case "snapshot":
-                At(words[1]).TakeSnapshot(words.Length > 2 ? (long)Number(words[2]) : 100);
+            case "checkpoint":
+                At(words[1]).TakeCheckpoint();
                 At(words[1]).Pump();
                 break;
-            case "damage":
-                At(words[1]).SnapshotDamaged = true;
+            case "fail-import":
+                At(words[1]).FailsImport = true;
                 break;
             case "join":
                 _hosts[new NodeId(words[1])] = new Host(new NodeId(words[1]), [], this)
@@ -262,7 +258,6 @@ internal sealed class ScenarioWorld : StoryWorld
                 "log-tail-bytes" => _options with { LogTailBytes = value },
                 "max-lag-bytes" => _options with { MaxLagBytes = value },
                 "snapshot-chunk-bytes" => _options with { SnapshotChunkBytes = value },
-                "snapshot-bytes-per-second" => _options with { SnapshotBytesPerSecond = value },
                 "log-cache-bytes" => _options with { LogCacheBytes = value },
                 "level" => _options with { FirstLevel = value },
                 "listen-ms" => _options with { ListenMs = value },
@@ -468,7 +463,6 @@ internal sealed class ScenarioWorld : StoryWorld
             $"{host.Id} {raft.Role} {raft.Term} leader={raft.Leader} commit={raft.CommitIndex} "
                 + $"log=[{(raft.Log.Base.Index > LogIndex.Zero
                     ? $"..{raft.Log.Base.Index}/{raft.Log.Base.Term} " : "")}{string.Join(' ', terms)}]{(
-                    raft.Files.IsSuspect ? " snapshot suspect" : "")}{(
                     raft.ConfigurationIndex > LogIndex.Zero ? $" {{{raft.Configuration}}}" : "")}{(
                     raft.Admitted ? "" : " not admitted")}{(
                     raft.IsRolledBack ? " rolled back" : "")}{(

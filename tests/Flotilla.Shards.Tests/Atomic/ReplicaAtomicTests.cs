@@ -1,4 +1,3 @@
-using Flotilla.Primitives;
 using Flotilla.Shards.Hosting.Memory;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.Tests.Harness;
@@ -15,7 +14,7 @@ public sealed class ReplicaAtomicTests
     [Fact]
     public void What_is_no_batch_for_one_slot_is_refused_before_it_is_in_a_log()
     {
-        var fleet = Raised();
+        var fleet = Fleet.Led(3);
         var leader = fleet.Leader;
         var end = leader.Replica!.Raft.Log.LastIndex;
         var put = Command.Put(B("{a}1"), B("v"));
@@ -45,27 +44,13 @@ public sealed class ReplicaAtomicTests
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(leader, largest)).Code);
     }
 
-    [Fact]
-    [Trait("Hazard", "70")]
-    public void A_log_of_an_earlier_level_takes_none()
-    {
-        var fleet = Fleet.Led(3);
-        var leader = fleet.Leader;
-        var end = leader.Replica!.Raft.Log.LastIndex;
-        Assert.Equal(ResultCode.NeedsUpgrade, fleet.Result(fleet.Execute(leader, Transfer)).Code);
-        Assert.Equal(ResultCode.NotLeader, fleet.Result(fleet.Execute(fleet.Nodes.First(n => n != leader), Transfer)).Code);
-        Assert.Equal(end, leader.Replica.Raft.Log.LastIndex);
-        fleet.Raise(FormatLevel.Batches);
-        Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(leader, Transfer)).Code);
-    }
-
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
     [Trait("Hazard", "34")]
     public void A_batch_whose_answer_was_lost_with_its_leader_is_answered_by_the_next_one(bool bySession)
     {
-        var fleet = Raised();
+        var fleet = Fleet.Led(3);
         var old = fleet.Leader;
         var opened = fleet.Result(fleet.Execute(old, Command.OpenSession()));
         var transfer = bySession ? Transfer.In(SessionId.Of(in opened), 1) : Transfer.Under("id");
@@ -100,7 +85,7 @@ public sealed class ReplicaAtomicTests
     [InlineData(ShardMode.Chain)]
     public void Modes_of_the_log_carry_them(ShardMode mode)
     {
-        var fleet = Raised(mode);
+        var fleet = Fleet.Led(3, mode: mode);
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(fleet.Leader, Transfer)).Code);
         fleet.Until(() => fleet.Nodes.All(static node => node.Replica!.Records.Count == 2));
     }
@@ -109,7 +94,7 @@ public sealed class ReplicaAtomicTests
     [Trait("Hazard", "62")]
     public void Full_memory_refuses_only_those_that_may_add_records()
     {
-        var fleet = Raised();
+        var fleet = Fleet.Led(3);
         var leader = fleet.Leader;
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(leader, Transfer.Under("id"))).Code);
         leader.Replica!.Capacity.Memory = MemoryLevels.None.After([(fleet.Nodes[0].Id, 99)]);
@@ -120,12 +105,5 @@ public sealed class ReplicaAtomicTests
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(leader, emptying)).Code);
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(leader, Transfer.Under("id"))).Code); // It is known.
         Assert.Equal(0, leader.Replica.Records.Count);
-    }
-
-    private static Fleet Raised(ShardMode mode = ShardMode.Raft)
-    {
-        var fleet = Fleet.Led(3, mode: mode);
-        fleet.Raise(FormatLevel.Batches);
-        return fleet;
     }
 }

@@ -27,7 +27,7 @@ public sealed class EndingTests
         _log.Apply(500, Command.Put(B("k"), B("1"), ttlMs: 1000), Command.Put(B("n"), B("5")));
         var session = _log.Open(1000);
         _log.Opened();
-        var before = (_log.Machine.StateDigest(), _log.Machine.LogTimeMs);
+        var before = (_log.Digest(), _log.Machine.LogTimeMs);
         Command[] commands =
         [
             Command.Put(B("k"), B("2")), Command.Delete(B("k")), Command.Increment(B("n"), 1), Command.PutIfAbsent(B("new"), B("x")),
@@ -38,7 +38,7 @@ public sealed class EndingTests
         Assert.False(_log.Step(11_000_000, new ShardLogEntry.SetMode(ShardMode.Raft)));
         Assert.False(_log.Step(11_000_000, new ShardLogEntry.SetState(ShardState.Leaving)));
         Assert.False(_log.Step(11_000_000, new ShardLogEntry.Abort(new MoveId(new GroupId(4), new LogIndex(2)))));
-        Assert.Equal(before, (_log.Machine.StateDigest(), _log.Machine.LogTimeMs));
+        Assert.Equal(before, (_log.Digest(), _log.Machine.LogTimeMs));
         Assert.Equal((long.MaxValue, "1", ShardMode.Quorum), (_log.Machine.NextExpiryMs, _log.Get("k"), _log.Machine.Ownership.Mode));
 
         // The epoch recorded none of these writes. So a retry under its key is executed as a new write, and the session is gone. The
@@ -75,23 +75,23 @@ public sealed class EndingTests
         Assert.Equal(EpochChange.None, _log.Step(new EpochStep.Merge(epoch, all, IsLast: true))); // The epoch is not sealed yet.
         Assert.Equal(EpochChange.Sealed, _log.Step(new EpochStep.Seal(epoch)));
         Assert.Equal(EpochChange.Merged, _log.Step(new EpochStep.Merge(epoch, all, IsLast: false)));
-        var merged = _log.Machine.StateDigest();
+        var merged = _log.Digest();
 
         // Another leader read older replicas and repeats the merge, with an older write of a deleted key.
         Assert.Equal(
             EpochChange.Merged,
             _log.Step(new EpochStep.Merge(
                 epoch, [_log.Value("a", "3", 3), _log.Value("b", "4", 4), _log.Value("d", "7", 7)], IsLast: false)));
-        Assert.Equal(merged, _log.Machine.StateDigest());
+        Assert.Equal(merged, _log.Digest());
         Assert.Equal(EpochChange.Ended, _log.Step(new EpochStep.Merge(epoch, [_log.Gone("c", 8)], IsLast: true)));
         Assert.Equal(("5", "NotFound", "NotFound", "7"), (_log.Get("a"), _log.Get("b"), _log.Get("c"), _log.Get("d")));
         // Writes that the seal interrupted are settled by the versions of deleted keys too.
         Assert.Equal(all[1].Stamp.Version, _log.Machine.Epochs.VersionOf(B("b")));
 
         // After the end another merge has no effect.
-        var ended = _log.Machine.StateDigest();
+        var ended = _log.Digest();
         Assert.Equal(EpochChange.None, _log.Step(new EpochStep.Merge(epoch, [_log.Value("a", "9", 9)], IsLast: true)));
-        Assert.Equal((ended, Version.None), (_log.Machine.StateDigest(), _log.Machine.Epochs.VersionOf(B("b"))));
+        Assert.Equal((ended, Version.None), (_log.Digest(), _log.Machine.Epochs.VersionOf(B("b"))));
     }
 
     [Fact]
@@ -219,10 +219,10 @@ public sealed class EndingTests
         _log.Step(new EpochStep.Merge(epoch, [], IsLast: true));
         Assert.Equal("NotFound", _log.Get("k"));
         Refused(); // The tombstones stay until the interrupted writes are settled…
-        var digest = _log.Machine.StateDigest();
+        var digest = _log.Digest();
         _log.Machine.Epochs.Forget();
         Same();
-        Assert.Equal(digest, _log.Machine.StateDigest());
+        Assert.Equal(digest, _log.Digest());
 
         // … or until the next entry is applied.
         _log.Opened();
@@ -256,7 +256,7 @@ public sealed class EndingTests
         _log.Step(new EpochStep.Merge(_log.Machine.Epochs.State.Epoch, [_log.Value("k", "v", 3)], IsLast: true));
         new EntryRun(closing).Begin(_log.Entries[^1], null);
         Assert.Equal(
-            (_log.Machine.StateDigest(), ShardMode.Sync, EpochChange.Ended),
+            (_log.Digest(), ShardMode.Sync, EpochChange.Ended),
             (closing.StateDigest(), closing.Ownership.Mode, closing.LastEpochChange));
     }
 

@@ -7,6 +7,7 @@ using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Hosting.Epochs;
 using Flotilla.Shards.Hosting.Moves;
 using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 
@@ -21,28 +22,28 @@ internal sealed class Fleet
 {
     private const long MessageMicroseconds = 1000;
     private const long SyncMicroseconds = 200;
-    private const long SnapshotMicroseconds = 20_000;
 
     private readonly PriorityQueue<Action, (long At, long Order)> _events = new();
     private readonly Dictionary<LogIndex, ulong> _digests = [];
     private readonly HashSet<RequestId> _requested = [];
-    private readonly Dictionary<ulong, SnapshotFileOf> _files = [];
     private readonly ReplicaOptions _options;
-    private readonly bool _model;
     private readonly bool _isQuiet;
     private long _order;
     private ulong _lastRequest;
-    private ulong _lastSnapshot;
 
     public Fleet(
-        int nodes, ReplicaOptions? options = null, IReadOnlyList<Slot>? slots = null, bool model = false, int shard = 1,
-        ShardMode mode = ShardMode.Raft, int spares = 0, bool isQuiet = false)
+        int nodes, ReplicaOptions? options = null, IReadOnlyList<Slot>? slots = null, int shard = 1,
+        ShardMode mode = ShardMode.Raft, int spares = 0, bool isQuiet = false, int level = FormatLevel.Newest)
     {
         _isQuiet = isQuiet;
         _options = options ?? new ReplicaOptions();
-        _model = model;
         NodeId[] ids = [.. Enumerable.Range(1, nodes).Select(i => new NodeId($"n{i}"))];
-        Genesis = new ShardGenesis(new ShardId(shard), new GroupId(6 + (ulong)shard), ids, slots ?? Words.AllSlots) { Mode = mode };
+        Genesis = new ShardGenesis(new ShardId(shard), new GroupId(6 + (ulong)shard), ids, slots ?? Words.AllSlots)
+        {
+            Mode = mode,
+            Ring = Ring.Newest,
+            Level = level,
+        };
         Nodes = [.. Enumerable.Range(1, nodes + spares).Select(i => new FleetNode(new NodeId($"n{i}"), new Incarnation((ulong)i + 99)))];
         foreach (var node in Nodes)
         {
@@ -89,9 +90,10 @@ internal sealed class Fleet
     public FleetNode Leader => Nodes.Single(n => n.Replica is { Raft.AcceptsProposals: true });
 
     public static Fleet Led(
-        int nodes, ReplicaOptions? options = null, ShardMode mode = ShardMode.Raft, int spares = 0, bool isQuiet = false)
+        int nodes, ReplicaOptions? options = null, ShardMode mode = ShardMode.Raft, int spares = 0, bool isQuiet = false,
+        int level = FormatLevel.Newest)
     {
-        var fleet = new Fleet(nodes, options, mode: mode, spares: spares, isQuiet: isQuiet);
+        var fleet = new Fleet(nodes, options, mode: mode, spares: spares, isQuiet: isQuiet, level: level);
         fleet.Until(() => fleet.Nodes.Count(n => n.Replica!.Raft.AcceptsProposals) == 1);
         return fleet;
     }
@@ -111,12 +113,13 @@ internal sealed class Fleet
     {
         node.Generation++;
         var recovered = node.Recovery();
-        var restored = recovered.Snapshot is { } snapshot ? _files[snapshot.Id].Load() : default;
-        recovered = recovered with { SnapshotConfiguration = restored.Configuration };
+        node.Records = new FleetRecords(node, Genesis.Group, (microseconds, input) => Later(node, microseconds, input));
+        var loaded = node.Records.Load(recovered);
+        recovered = recovered with { Snapshot = loaded?.Meta, SnapshotConfiguration = loaded?.Configuration };
         node.Replica = new Replica(
             Genesis, node.Id, node.Incarnation, _options, recovered, (ulong)(node.Generation * 31) + node.Incarnation.Value, Clock(node),
-            node.HasDefect ? new FaultyStore() : _model ? new SortedStore() : node.OnDisk?.Cache,
-            restored.State, (ulong)node.Generation,
+            node.HasDefect ? new FaultyStore() : node.OnDisk?.Cache ?? node.Records.CreateStore(),
+            loaded?.Machine, (ulong)node.Generation,
             node.Registers.Recovery());
         // Nothing here reports that a node's heartbeats stopped, so the leader of a quiet group must not die.
         node.Replica.Raft.Pulse = _isQuiet ? new Pulse(node.Incarnation, (ulong)node.Generation, 0) : default;
@@ -130,6 +133,17 @@ internal sealed class Fleet
     public static void Isolate(FleetNode node) => node.IsPartitioned = true;
 
     public static void Rejoin(FleetNode node) => node.IsPartitioned = false;
+
+    /// <summary>Lets a recovered shard serve again, as the repair of slots does if no other shard claims them.</summary>
+    public void ConfirmSlots(FleetNode survivor)
+    {
+        var replica = survivor.Replica!;
+        Until(() => replica is { Raft.AcceptsProposals: true, Ownership.IsRecovering: true });
+        Assert.True(replica.Moves.Propose(new ShardLogEntry.Confirm(replica.Ownership.Slots, Above: new SlotEpoch(1))));
+        Assert.True(replica.Moves.Propose(new ShardLogEntry.EndRecovery()));
+        Step(survivor);
+        Until(() => !replica.Ownership.IsRecovering);
+    }
 
     public RequestId Execute(FleetNode node, Command command, double deadlineMs = 5000)
     {
@@ -194,11 +208,7 @@ internal sealed class Fleet
     public ReplicaOutput Step(FleetNode node)
     {
         Steps++;
-        if (node.Replica!.Raft.Level >= FormatLevel.AgreedTime)
-        {
-            node.Replica.Clocks.Peers = node.ClocksOf(Nodes, Clock);
-        }
-
+        node.Replica!.Clocks.Peers = node.ClocksOf(Nodes, Clock);
         var output = node.Replica.Flush(Clock(node));
         Flushed(node, output);
         foreach (var effect in output.Effects)
@@ -213,9 +223,9 @@ internal sealed class Fleet
             ToOthers(shard, message);
         }
 
-        if (output.Image is { } image)
+        if (node.OnDisk is null)
         {
-            Write(node, new SnapshotFileOf(image, ++_lastSnapshot));
+            node.Records!.CarryOut(output);
         }
 
         foreach (var (id, result) in output.Replies)
@@ -235,7 +245,7 @@ internal sealed class Fleet
         if (node.Replica.LastApplied != node.Compared && !node.Replica.IsPaused)
         {
             node.Compared = node.Replica.LastApplied;
-            CompareStates(node.Replica, node.OnDisk?.All());
+            CompareStates(node.Replica, node.OnDisk?.All() ?? node.Records!.All(node.Replica));
         }
 
         return output;
@@ -294,14 +304,8 @@ internal sealed class Fleet
                 node.Log.RemoveAll(e => e.Index <= release.Through);
                 node.Base = new LogBase(release.Through, node.Replica!.Raft.Log.TermAt(release.Through)!.Value);
                 break;
-            case Effect.ReadSnapshot read:
-                var chunkBytes = _files[read.Snapshot.Id].Chunk(read.Offset, read.MaxBytes);
-                Later(
-                    node, SyncMicroseconds,
-                    (replica, clock) => replica.Raft.Files.ChunkRead(read.To, read.Snapshot.Id, read.Offset, chunkBytes, 0, clock.Now));
-                break;
-            case Effect.StoreSnapshot store:
-                Receive(node, store);
+            case Effect.ReadStream or Effect.CloseStream or Effect.ImportChunk or Effect.EndImport:
+                node.Records!.CarryOut(effect);
                 break;
             case Effect.Fetch fetch:
                 node.Fetches++;
@@ -390,41 +394,6 @@ internal sealed class Fleet
         });
     }
 
-    private void Write(FleetNode node, SnapshotFileOf file)
-    {
-        node.SnapshotsTaken++;
-        var fails = node.FailSnapshots > 0 && node.FailSnapshots-- > 0;
-        Later(node, SnapshotMicroseconds, (replica, clock) =>
-        {
-            if (!fails)
-            {
-                _files.Add(file.Meta.Id, file);
-                node.Snapshot = file.Meta;
-            }
-
-            replica.Saves.SnapshotTaken(fails ? null : file.Meta, clock);
-        });
-    }
-
-    private void Receive(FleetNode node, Effect.StoreSnapshot store)
-    {
-        var next = store.Offset + store.Data.Length;
-        Later(node, SyncMicroseconds, (replica, _) => replica.Raft.Files.ChunkStored(store.Snapshot.Id, next));
-        if (next == store.Snapshot.Bytes)
-        {
-            Later(node, SnapshotMicroseconds / 2, (replica, clock) =>
-            {
-                node.Snapshot = node.Snapshot?.Index > store.Snapshot.Index ? node.Snapshot : store.Snapshot;
-                Later(node, SnapshotMicroseconds / 2, (replica, clock) =>
-                {
-                    node.SnapshotsInstalled++;
-                    var (state, configuration) = _files[store.Snapshot.Id].Load();
-                    replica.Saves.InstallFile(store.Snapshot, state!, configuration!, clock);
-                });
-            });
-        }
-    }
-
     private void Sync(FleetNode node, int generation)
     {
         if (node.Replica is null || node.Generation != generation || node.Requested.Count == 0 || node.DiskHangs)
@@ -460,7 +429,7 @@ internal sealed class Fleet
 
     private void After(long microseconds, Action action) => _events.Enqueue(action, (NowMicroseconds + microseconds, _order++));
 
-    private void CompareStates(Replica replica, IRecordView? records)
+    private void CompareStates(Replica replica, IRecordView records)
     {
         if (MayDiffer)
         {

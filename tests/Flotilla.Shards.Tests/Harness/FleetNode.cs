@@ -1,5 +1,6 @@
 using Flotilla.Raft;
 using Flotilla.Shards.Hosting;
+using Flotilla.Testing;
 using Flotilla.Testing.Records;
 
 namespace Flotilla.Shards.Tests.Harness;
@@ -17,12 +18,22 @@ internal sealed class FleetNode(NodeId id, Incarnation incarnation)
     /// <summary>The register records on its disk.</summary>
     public RegisterDiskOf Registers { get; set; } = new();
 
+    /// <summary>The checkpoints on its disk.</summary>
+    public SimulatedRecordDisk RecordDisk { get; private set; } = new(new SimulatedDisk());
+
+    /// <summary>The record store of its last process.</summary>
+    public FleetRecords? Records { get; set; }
+
     /// <summary>Replaces the disk: another data directory under the same name. The process must be dead.</summary>
     public void Wipe()
     {
         Incarnation = new Incarnation(Incarnation.Value + 1000);
         Registers = new RegisterDiskOf();
-        (_hardState, _identity, Base, Snapshot) = (default, IdentityState.Empty, default, null);
+        RecordDisk = new SimulatedRecordDisk(new SimulatedDisk());
+        _hardState = default;
+        _identity = IdentityState.Empty;
+        Base = default;
+        Checkpoint = default;
         Log.Clear();
     }
 
@@ -41,7 +52,7 @@ internal sealed class FleetNode(NodeId id, Incarnation incarnation)
     /// <summary>From its next start on, it keeps its records in a <see cref="FaultyStore"/>.</summary>
     public bool HasDefect { get; set; }
 
-    /// <summary>At its next start, it keeps its records here. The test answers the reads.</summary>
+    /// <summary>At its next start, it keeps its records here. The test answers the reads, and writes the changes.</summary>
     public CachedRecords? OnDisk { get; set; }
 
     public Replica? Replica { get; set; }
@@ -77,13 +88,14 @@ internal sealed class FleetNode(NodeId id, Incarnation incarnation)
 
     public LogBase Base { get; set; }
 
-    public SnapshotMeta? Snapshot { get; set; }
+    /// <summary>The last entry that its newest checkpoint holds; 0 for none.</summary>
+    public LogIndex Checkpoint { get; set; }
 
-    public int SnapshotsTaken { get; set; }
+    public int CheckpointsBegun { get; set; }
 
     public int SnapshotsInstalled { get; set; }
 
-    public int FailSnapshots { get; set; }
+    public int FailCheckpoints { get; set; }
 
     public void Store(Effect.Persist persist)
     {
@@ -117,7 +129,7 @@ internal sealed class FleetNode(NodeId id, Incarnation incarnation)
             }
         }
 
-        return new RaftRecovery(_hardState, _identity, Log.Count == 0 ? Base.Index : Log[^1].Index, starts, Base, Snapshot: Snapshot,
+        return new RaftRecovery(_hardState, _identity, Log.Count == 0 ? Base.Index : Log[^1].Index, starts, Base,
             Configurations: [.. Log.Where(e => e.Kind == EntryKind.Configuration)])
         { Registers = Registers.Kept };
     }

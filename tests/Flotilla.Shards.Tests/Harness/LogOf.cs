@@ -38,9 +38,9 @@ internal static class Words
 }
 
 /// <summary>A state machine that applies one entry after the other.</summary>
-internal sealed class LogOf(IRecordStore store, IReadOnlyList<Slot> slots, int level = FormatLevel.First)
+internal sealed class LogOf(IRecordStore store, IReadOnlyList<Slot> slots, int level = FormatLevel.Newest)
 {
-    public LogOf(int level = FormatLevel.First)
+    public LogOf(int level = FormatLevel.Newest)
         : this(new BTree(), Words.AllSlots, level)
     {
     }
@@ -72,6 +72,9 @@ internal sealed class LogOf(IRecordStore store, IReadOnlyList<Slot> slots, int l
         new EntryRun(Machine).Begin(in entry, results);
         Entries.Add(entry);
     }
+
+    /// <summary>A hash of the state that, unlike its checksum, does not depend on the entries that led to it.</summary>
+    public ulong Digest() => StateHash.Of(Machine, Machine.Records, checksum: default);
 
     public string Get(string key)
     {

@@ -20,7 +20,7 @@ public sealed class ImageFormatTests
     [Fact]
     public void The_format_on_disk_never_changes()
     {
-        var log = new LogOf(new BTree(), [.. AllSlots.Take(100), .. AllSlots.Skip(1000)]);
+        var log = new LogOf(new BTree(), [.. AllSlots.Take(100), .. AllSlots.Skip(1000)], FormatLevel.First);
         log.Apply(1000, Opening(Terms));
         var session = new SessionId(new LogIndex(1), 0);
         log.Apply(
@@ -77,7 +77,7 @@ public sealed class ImageFormatTests
     [Fact]
     public void Keys_of_format_1_answer_and_end_as_they_would_have()
     {
-        var log = new LogOf();
+        var log = new LogOf(FormatLevel.First);
         Command[] commands = [Command.Increment(B("n"), -7), Command.Put(B("n"), B("x")), Command.Delete(B("none"))];
         log.Apply(1000, [.. commands.Select((c, i) => c.Under($"id-{i}"))]);
         var blocks = Images.Blocks(log.Machine.TakeImage(default));
@@ -337,7 +337,7 @@ public sealed class ImageFormatTests
     // A small image with a block of every kind, except perhaps those of large records.
     private static List<byte[]> Sample(bool withLarge = true)
     {
-        var log = new LogOf(new BTree(), [.. AllSlots.Take(50), .. AllSlots.Skip(100)]);
+        var log = new LogOf(new BTree(), [.. AllSlots.Take(50), .. AllSlots.Skip(100)], FormatLevel.First);
         var sessions = Enumerable.Range(0, 3).Select(_ => log.Open(100)).ToArray();
         for (var i = 0UL; i < 6; i++)
         {

@@ -249,7 +249,7 @@ public sealed class SyncModeTests
         var leader = fleet.Leader;
         leader.Replica!.Saves.RequestSnapshot();
         fleet.Execute(leader, Command.Put(B("k"), B("v")));
-        fleet.Until(() => leader.Snapshot is not null);
+        fleet.Until(() => leader.Checkpoint > LogIndex.Zero);
         Fleet.Kill(leader);
         fleet.Start(leader);
         Assert.Equal((ShardMode.Sync, far.Id), (leader.Replica!.Ownership.Mode, Assert.Single(leader.Replica!.Ownership.OutOfSync)));

@@ -145,18 +145,15 @@ public sealed class AccessTests
     [InlineData(ShardMode.Raft)]
     [InlineData(ShardMode.Quorum)]
     [InlineData(ShardMode.Async)]
-    [Trait("Hazard", "70")]
-    public void A_leader_proposes_it_in_every_mode_but_not_before_the_level(ShardMode mode)
+    public void A_leader_proposes_it_in_every_mode(ShardMode mode)
     {
         var fleet = Fleet.Led(3, mode: mode);
-        Assert.False(fleet.Leader.Replica!.Moves.Propose(new ShardLogEntry.SetAccess(1, B("one"))));
-        fleet.Raise(FormatLevel.Access);
         if (mode != ShardMode.Raft)
         {
             fleet.Until(() => Array.TrueForAll(fleet.Nodes, static node => node.Replica!.Registers.EpochVoters.Count > 0));
         }
 
-        var epoch = fleet.Leader.Replica.Registers.Epoch.Epoch;
+        var epoch = fleet.Leader.Replica!.Registers.Epoch.Epoch;
         for (var version = 1UL; version <= 3; version++)
         {
             Assert.True(fleet.Leader.Replica.Moves.Propose(new ShardLogEntry.SetAccess(version, B($"{version}"))));

@@ -1,4 +1,3 @@
-using Flotilla.Primitives;
 using Flotilla.Shards.Drivers.Moves;
 using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Hosting.Memory;
@@ -69,27 +68,14 @@ public sealed class ReplicaMoveTests
 
     [Fact]
     [Trait("Hazard", "37")]
-    [Trait("Hazard", "70")]
-    public void What_atomic_batches_came_to_moves_with_their_slot_once_the_target_can_hold_it()
+    public void The_results_of_atomic_batches_move_with_their_slot()
     {
-        _source.Raise(FormatLevel.Batches);
         var session = SessionId.Of(_source.Result(_source.Execute(_source.Leader, Command.OpenSession())));
         var batch = Command.Atomic([.. Enumerable.Repeat(Command.Increment(B("n"), 1), 100)]);
         Command[] writes = [batch.Under("id"), batch.In(session, 1)];
         var first = writes.Select(write => _source.Result(_source.Execute(_source.Leader, write))).ToArray();
         Begin(SlotSet.All);
-        Together(2000);
-        Assert.Equal(0, _target.Leader.Replica!.Ownership.Slots.Count);
-        _target.Raise(FormatLevel.Batches);
-        Until(() =>
-        {
-            if (_source.Leader.Replica!.Ownership.IsSettled && _source.Leader.Replica.Ownership.Slots.Count > 0)
-            {
-                Begin(SlotSet.All);
-            }
-
-            return _target.Leader.Replica!.Ownership.Slots.Count == Slot.Count;
-        });
+        Until(() => _target.Leader.Replica!.Ownership.Slots.Count == Slot.Count);
         writes[1] = batch with { WriteIdentity = new WriteIdentity.InSession(session, 1, 0, IsRetry: true, _source.Genesis.Group) };
         var again = writes.Select(write => _target.Result(_target.Execute(_target.Leader, write))).ToArray();
         Assert.Equal(first.Select(Printed).ToArray(), again.Select(Printed).ToArray());

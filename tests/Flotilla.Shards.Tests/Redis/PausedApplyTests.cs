@@ -115,7 +115,7 @@ public sealed class PausedApplyTests
         var paused = node.Replica!.LastApplied.Next;
         node.Replica.Saves.RequestSnapshot();
         Assert.Null(node.Replica.Backups.TakeBackup());
-        fleet.Until(() => node.SnapshotsTaken > 0);
+        fleet.Until(() => node.CheckpointsBegun > 0);
         Assert.Equal(paused, node.Replica.LastApplied);
 
         fleet.Until(() => node.Replica.IsPaused);
@@ -130,9 +130,9 @@ public sealed class PausedApplyTests
     public void Work_makes_a_snapshot_due_so_that_a_start_does_not_repeat_all_of_it()
     {
         var fleet = Filled(1, Options with { SnapshotLogBytes = 4 * Big });
-        Assert.Equal(0, fleet.Leader.SnapshotsTaken);
+        Assert.Equal(0, fleet.Leader.CheckpointsBegun);
         fleet.Result(fleet.Execute(fleet.Leader, Transaction(200)));
-        Assert.Equal(1, fleet.Leader.SnapshotsTaken);
+        Assert.Equal(1, fleet.Leader.CheckpointsBegun);
     }
 
     [Fact]
@@ -198,7 +198,6 @@ public sealed class PausedApplyTests
     private static Fleet Filled(int nodes, ReplicaOptions? options = null)
     {
         var fleet = Fleet.Led(nodes, options ?? Options);
-        fleet.Raise(FormatLevel.Newest);
         fleet.Result(fleet.Execute(fleet.Leader, Batch($"HSET {{a}}hash long {Long(Big)}", $"SET {{a}}text {Long(Big)}")));
         fleet.Run(100);
         return fleet;

@@ -1,3 +1,4 @@
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Redis;
 using Flotilla.Shards.Apply;
@@ -58,11 +59,12 @@ public sealed class RedisBatchTests
     public void Entries_of_release_1_7_are_still_split_where_it_split_them()
     {
         var writes = Enumerable.Range(0, 1000).Select(static i => $"SETRANGE {{a}}{i} 1048575 x").ToArray();
-        var answer = _log.One(0, Batch(writes) with { MaxValueBytes = 1 << 20 });
+        var log = new LogOf(FormatLevel.RedisCommands);
+        var answer = log.One(0, Batch(writes) with { MaxValueBytes = 1 << 20 });
         var replies = Replies(in answer);
         Assert.StartsWith(":1048576 :1048576 ", replies, StringComparison.Ordinal);
         Assert.EndsWith("this command was not executed\"", replies, StringComparison.Ordinal);
-        Assert.Equal((EntryLimits.Unnamed.BatchBytes >> 20) + 1, _log.Machine.Records.Count);
+        Assert.Equal((EntryLimits.Unnamed.BatchBytes >> 20) + 1, log.Machine.Records.Count);
     }
 
     [Fact]
@@ -129,13 +131,17 @@ public sealed class RedisBatchTests
     [Fact]
     public void A_value_grows_up_to_the_limit_of_the_leader()
     {
-        const string TooLong = "-\"ERR string exceeds maximum allowed size (proto-max-bulk-len)\"";
         _log.One(0, Command.Put(B("long"), B(Long(2 * Limit))));
-        Assert.Equal(":99 :100 " + TooLong, Replies(Run(0, $"APPEND a {Long(99)}", "APPEND a x", "APPEND a x")));
-        Assert.Equal($"{TooLong} :100", Replies(Run(0, "SETRANGE b 100 x", "SETRANGE b 99 x")));
-        Assert.Equal(TooLong, Replies(Run(0, "SETRANGE b 9223372036854775807 x")));
-        Assert.Equal(":1 " + TooLong, Replies(Run(0, $"HSET h f {Long(70)}", $"HSET h g {Long(20)}")));
-        Assert.Equal(":200 " + TooLong, Replies(Run(0, "SETRANGE long 7 y", "APPEND long x"))); // It was longer before.
+        Assert.Equal(":99 :100", Replies(Run(0, $"APPEND a {Long(99)}", "APPEND a x")));
+        Assert.Equal(":100", Replies(Run(0, "SETRANGE b 99 x")));
+        Assert.Equal(":1", Replies(Run(0, $"HSET h f {Long(70)}")));
+        Assert.Equal(":200", Replies(Run(0, "SETRANGE long 7 y"))); // It was longer before.
+
+        var before = _log.Digest();
+        string[] tooLong = ["APPEND a x", "SETRANGE b 100 x", "APPEND long x"];
+        Assert.All(tooLong, command => Assert.StartsWith("string exceeds", Text(Run(0, command).Value), StringComparison.Ordinal));
+        Assert.StartsWith("-\"ERR string exceeds", Replies(Run(0, "SETRANGE b 9223372036854775807 x")), StringComparison.Ordinal);
+        Assert.Equal(before, _log.Digest());
     }
 
     [Fact]

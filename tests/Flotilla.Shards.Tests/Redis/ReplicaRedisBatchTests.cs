@@ -17,7 +17,7 @@ public sealed class ReplicaRedisBatchTests
     [Fact]
     public void What_is_no_batch_for_one_slot_is_refused_before_it_is_in_a_log()
     {
-        var fleet = Raised();
+        var fleet = Fleet.Led(3);
         var leader = fleet.Leader;
         var end = leader.Replica!.Raft.Log.LastIndex;
         foreach (var (batch, code) in new[]
@@ -39,19 +39,19 @@ public sealed class ReplicaRedisBatchTests
         Assert.Equal(end, leader.Replica.Raft.Log.LastIndex);
         Assert.Equal(":0", Replies(fleet.Result(fleet.Execute(leader, Batch($"DEL {Long(10_000)}"))))); // As other deletes.
         Assert.Equal("+OK", Replies(fleet.Result(fleet.Execute(leader, Batch($"SET k {Long(1 << 20)}")))));
-        var grown = Replies(fleet.Result(fleet.Execute(leader, Batch("APPEND k x"))));
-        Assert.StartsWith("-\"ERR string exceeds", grown, StringComparison.Ordinal);
+        var refusal = fleet.Result(fleet.Execute(leader, Batch("APPEND k x")));
+        Assert.StartsWith("string exceeds", Text(refusal.Value), StringComparison.Ordinal);
     }
 
     [Fact]
     [Trait("Hazard", "70")]
-    public void A_log_of_an_earlier_level_takes_none()
+    public void A_log_takes_no_command_of_a_later_level()
     {
-        var fleet = Fleet.Led(3);
-        fleet.Raise(FormatLevel.RedisCommands - 1);
-        Assert.Equal(ResultCode.NeedsUpgrade, fleet.Result(fleet.Execute(fleet.Leader, Batch("INCR n"))).Code);
-        fleet.Raise(FormatLevel.RedisCommands);
-        Assert.Equal(":1", Replies(fleet.Result(fleet.Execute(fleet.Leader, Batch("INCR n")))));
+        var fleet = Fleet.Led(3, level: FormatLevel.FieldExpiry - 1);
+        var command = Batch("HSETEX h EX 60 FIELDS 1 f v");
+        Assert.Equal(ResultCode.NeedsUpgrade, fleet.Result(fleet.Execute(fleet.Leader, command)).Code);
+        fleet.Raise(FormatLevel.FieldExpiry);
+        Assert.Equal(":1", Replies(fleet.Result(fleet.Execute(fleet.Leader, command))));
     }
 
     [Theory]
@@ -60,7 +60,7 @@ public sealed class ReplicaRedisBatchTests
     [Trait("Hazard", "34")]
     public void A_batch_whose_answer_was_lost_with_its_leader_is_answered_by_the_next_one(bool bySession)
     {
-        var fleet = Raised();
+        var fleet = Fleet.Led(3);
         var old = fleet.Leader;
         var opened = fleet.Result(fleet.Execute(old, Command.OpenSession()));
         var batch = Batch("APPEND {a}1 x", "INCR {a}2");
@@ -89,7 +89,7 @@ public sealed class ReplicaRedisBatchTests
     [Trait("Hazard", "62")]
     public void Full_memory_refuses_only_those_that_may_need_more()
     {
-        var fleet = Raised();
+        var fleet = Fleet.Led(3);
         var leader = fleet.Leader;
         var known = Batch("INCR {a}1", "HSET {a}h f v g w").Under("id");
         Assert.Equal(":1 :2", Replies(fleet.Result(fleet.Execute(leader, known))));
@@ -102,7 +102,7 @@ public sealed class ReplicaRedisBatchTests
     [Fact]
     public void Other_commands_may_copy_a_hash_but_not_make_something_like_one()
     {
-        var fleet = Raised();
+        var fleet = Fleet.Led(3);
         byte[] twice = [.. Hash[..17], 2, .. Hash[18..], .. Hash[18..]];
         foreach (var value in new[] { Hash[..16], Hash[..17], Hash[..^1], [.. Hash, 0], [.. Hash[..16], 9, .. Hash[17..]], twice })
         {
@@ -142,12 +142,5 @@ public sealed class ReplicaRedisBatchTests
         var hash = HashValue.Empty();
         hash.Set(B(name), B(value));
         return hash.Encode();
-    }
-
-    private static Fleet Raised()
-    {
-        var fleet = Fleet.Led(3);
-        fleet.Raise(FormatLevel.RedisCommands);
-        return fleet;
     }
 }

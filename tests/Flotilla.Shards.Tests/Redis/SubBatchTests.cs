@@ -83,20 +83,9 @@ public sealed class SubBatchTests
     }
 
     [Fact]
-    [Trait("Hazard", "70")]
-    public void A_log_of_an_earlier_level_takes_none()
-    {
-        var fleet = Fleet.Led(3);
-        fleet.Raise(FormatLevel.RedisCommands);
-        Assert.Equal(ResultCode.NeedsUpgrade, fleet.Result(fleet.Execute(fleet.Leader, SubBatch("INCR n"))).Code);
-        Assert.Equal(ResultCode.NeedsUpgrade, Read(fleet, fleet.Leader, "GET n").Code);
-    }
-
-    [Fact]
     public void Reads_need_no_entry_but_a_majority()
     {
         var fleet = Fleet.Led(3);
-        fleet.Raise(FormatLevel.RedisDatabases);
         var leader = fleet.Leader;
         _ = fleet.Result(fleet.Execute(leader, SubBatch($"HSET h f v long {Long(900_000)}")));
         var (end, many) = (leader.Replica!.Raft.Log.LastIndex, Enumerable.Repeat("HLEN h", 50).ToArray());

@@ -53,26 +53,6 @@ public sealed class WholeTransactionTests
         Assert.Equal(_log.Machine.StateDigest(), follower.Machine.StateDigest());
     }
 
-    [Fact]
-    [Trait("Hazard", "70")]
-    public void During_an_upgrade_the_leader_refuses_what_an_earlier_release_would_cut_short()
-    {
-        var fleet = Fleet.Led(3);
-        fleet.Raise(FormatLevel.RedisCommands);
-        var leader = fleet.Leader;
-        var first = fleet.Result(fleet.Execute(leader, Counting(200).Under("id")));
-        Assert.EndsWith(":199 :200", Replies(in first), StringComparison.Ordinal);
-
-        // The hash is still small when the transaction arrives.
-        fleet.Execute(leader, Batch($"HSET stock long {Long(100_000)}"));
-        Assert.Equal(ResultCode.NeedsUpgrade, fleet.Result(fleet.Execute(leader, Counting(200))).Code);
-        Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(leader, Counting(200).Under("id"))).Code);
-        Assert.EndsWith(":349 :350", Replies(fleet.Result(fleet.Execute(leader, Counting(150)))), StringComparison.Ordinal);
-
-        fleet.Raise(FormatLevel.WholeTransactions);
-        Assert.EndsWith(":549 :550", Replies(fleet.Result(fleet.Execute(leader, Counting(200)))), StringComparison.Ordinal);
-    }
-
     [Theory, Slow]
     [InlineData("APPEND k x")]
     [InlineData("EXPIRE k 100")]

@@ -105,20 +105,23 @@ public sealed class TraceTests
     [Fact]
     public void Scripts_of_one_slot_share_an_entry_with_the_writes_between_them()
     {
-        var fleet = Raised();
+        var fleet = WithShortTimeLimit();
+        fleet.Run(10); // The leader's first entry is committed.
         _ = fleet.Execute(fleet.Leader, Eval(Count, Sharded)); // The others arrive while it commits.
         var before = fleet.Leader.Replica!.Raft.Log.LastIndex;
         var calls = Enumerable.Range(0, 50)
             .Select(i => fleet.Execute(fleet.Leader, i == 20 ? Command.Increment(B("key"), 1) : Eval(Count, Sharded))).ToArray();
         Assert.Equal(":50|", Shown(fleet.Result(calls[^1])));
         Assert.Equal("51", Text(fleet.Result(calls[20]).Value));
-        Assert.Equal(before.Next, fleet.Leader.Replica.Raft.Log.LastIndex);
+
+        // The first scripts continue the round that is being committed. The others share the next entry with the write.
+        Assert.Equal(before + 2, fleet.Leader.Replica.Raft.Log.LastIndex);
     }
 
     [Fact]
     public void A_long_script_holds_up_no_other_slot()
     {
-        var fleet = Raised();
+        var fleet = WithShortTimeLimit();
         var (endless, other) = (Eval("while true do end", Sharded), Eval(Count, Sharded, "other"));
         var calls = new[] { endless, Eval(Count, Sharded), other }.Select(one => fleet.Execute(fleet.Leader, one)).ToArray();
         Assert.Equal(":1|", Shown(fleet.Result(calls[1])));
@@ -131,7 +134,6 @@ public sealed class TraceTests
         Fleet fleet = null!;
         var engine = new ScriptEngine { ClockMs = () => fleet.NowMicroseconds / 1000.0 };
         fleet = Fleet.Led(3, new ReplicaOptions { Scripts = engine });
-        fleet.Raise(FormatLevel.Collections);
         engine.RestsUntilMs = engine.ClockMs() + 100;
         Assert.Equal(":1|", Shown(fleet.Result(fleet.Execute(fleet.Leader, Eval(Count, Sharded)))));
         Assert.InRange(engine.ClockMs() - engine.RestsUntilMs, 0, 20);
@@ -148,20 +150,13 @@ public sealed class TraceTests
     }
 
     [Fact]
-    public void Only_a_leader_makes_traces_and_only_after_the_upgrade()
+    public void Only_a_leader_makes_traces()
     {
         var fleet = Fleet.Led(3);
-        Assert.Equal(ResultCode.NeedsUpgrade, fleet.Result(fleet.Execute(fleet.Leader, Eval(Count, Sharded))).Code);
-        fleet.Raise(FormatLevel.Collections);
         Assert.Equal(ResultCode.BadRequest, fleet.Result(fleet.Execute(fleet.Leader, _shard.Trace(Count)[0])).Code);
         var follower = fleet.Nodes.First(node => node != fleet.Leader);
         Assert.Equal(ResultCode.NotLeader, fleet.Result(fleet.Execute(follower, Eval(Count, Sharded))).Code);
     }
 
-    private static Fleet Raised()
-    {
-        var fleet = Fleet.Led(3, new ReplicaOptions { Scripts = new() { TimeLimitMs = 10 } });
-        fleet.Raise(FormatLevel.Collections);
-        return fleet;
-    }
+    private static Fleet WithShortTimeLimit() => Fleet.Led(3, new ReplicaOptions { Scripts = new() { TimeLimitMs = 10 } });
 }

@@ -1,4 +1,3 @@
-using Flotilla.Primitives;
 using Flotilla.Shards.Admission;
 using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Requests;
@@ -13,8 +12,6 @@ namespace Flotilla.Shards.Tests.Transactions;
 public sealed class WaitingTests
 {
     private readonly Fleet _fleet = Fleet.Led(3);
-
-    public WaitingTests() => _fleet.Raise(FormatLevel.Newest);
 
     [Fact]
     public void Writes_wait_in_their_order_and_other_keys_do_not()

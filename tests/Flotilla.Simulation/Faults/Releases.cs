@@ -14,7 +14,9 @@ namespace Flotilla.Simulation.Faults;
 /// </summary>
 public sealed class Releases(World world, Chance chance) : Invariant
 {
-    private const int Earlier = FormatLevel.First;
+    /// <summary>The newest format level that the earlier release reads.</summary>
+    public const int Earlier = FormatLevel.Newest - 1;
+
     private const int Later = FormatLevel.Newest;
 
     private readonly Dictionary<ShardId, (LogIndex Index, int Level)> _committed = [];

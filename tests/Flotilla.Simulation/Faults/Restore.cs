@@ -18,7 +18,7 @@ internal static class Restore
     /// <param name="transcript">Gets the events; may be null.</param>
     public static void Run(ulong seed, World lost, TextWriter? transcript)
     {
-        lost.History!.BeginAnew();
+        lost.History.BeginAnew();
         var held = lost.History.Versions;
         var chance = new Chance(seed ^ 0x4E5704ED);
         var beginUs = lost.Scheduler.NowUs;

@@ -39,7 +39,7 @@ public sealed class OneHistory(bool isOneLog) : Invariant
         var (watched, at) = _cursors.GetValueOrDefault(hosted);
         if (watched != events)
         {
-            if (hosted.Replica.Cache is { } store && hosted.Node.Records!.Stores.IsDropped(store.Number))
+            if (hosted.Node.Records.Stores.IsDropped(hosted.Replica.Cache!.Number))
             {
                 return; // A stream has replaced its records on the disk. They are checked once the replica has heard of that.
             }

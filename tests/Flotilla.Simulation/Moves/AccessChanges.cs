@@ -1,4 +1,3 @@
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards;
 using Flotilla.Shards.State;
@@ -72,7 +71,7 @@ public sealed class AccessChanges(World world, Chance chance)
         {
             _ = replica.Moves.Propose(new ShardLogEntry.SetAccess(present.Version - (ulong)chance.Below(2), present.Write()));
         }
-        else if (replica.Moves.Propose(Step(replica, [.. Numbers(replica).Select(Next)])))
+        else if (replica.Moves.Propose(Step(replica, [.. Numbers().Select(Next)])))
         {
             world.Count(replica.Registers.EpochVoters.Count > 0 ? "users changed in an epoch" : "users changed");
         }
@@ -81,10 +80,8 @@ public sealed class AccessChanges(World world, Chance chance)
             number, (present[number]?.Version ?? 0) + 1, [0, .. BitConverter.GetBytes(chance.Next())]);
     }
 
-    private int[] Numbers(Replica replica) =>
-        replica.Raft.Level < FormatLevel.ManyUsers ? [0] : [.. Enumerable.Range(0, 4).Where(number => number == 3 || chance.Hit(0.3))];
+    private int[] Numbers() => [.. Enumerable.Range(0, 4).Where(number => number == 3 || chance.Hit(0.3))];
 
-    private static ShardLogEntry.SetAccess Step(Replica replica, IReadOnlyList<AccessPage> pages) => new(
-        replica.Ownership.Access.With(pages).Version,
-        replica.Raft.Level < FormatLevel.ManyUsers ? pages[0].Content : AccessPages.Write(pages));
+    private static ShardLogEntry.SetAccess Step(Replica replica, IReadOnlyList<AccessPage> pages) =>
+        new(replica.Ownership.Access.With(pages).Version, AccessPages.Write(pages));
 }

@@ -24,7 +24,8 @@ public sealed class HostedReplica(SimulatedNode node, ShardGenesis genesis)
     public Replica Replica { get; private set; } = null!;
 
     /// <summary>All its records, wherever they are.</summary>
-    public IRecordView Records => Replica.Cache is null ? Replica.Records : node.Records!.All(Replica.Cache.TakeCheckpoint());
+    public IRecordView Records =>
+        Replica.Cache!.Records.IsWhole ? Replica.Records : node.Records.All(Replica.Cache.TakeCheckpoint());
 
     /// <summary>The format level of a snapshot that is on disk and not installed yet; 0 if there is none.</summary>
     public int ReceivedLevel { get; set; }

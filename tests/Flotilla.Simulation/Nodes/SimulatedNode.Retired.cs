@@ -6,7 +6,7 @@ using Flotilla.Topology.Gossip;
 
 namespace Flotilla.Simulation.Nodes;
 
-/// <content>Removes replicas of retired shards with their logs and snapshots, like the product.</content>
+/// <content>Removes replicas of retired shards with their logs and records, like the product.</content>
 public sealed partial class SimulatedNode
 {
     // Durable at once, like the product's list of replicas. A restart does not bring back the removed ones.
@@ -22,7 +22,7 @@ public sealed partial class SimulatedNode
         _retired.Add(hosted.Genesis.Group, hosted.Genesis.Shard);
         _replicas.Remove(hosted);
         _quiet?.Forget(hosted);
-        _snapshots!.Remove(hosted);
+        Records.Remove(hosted);
         _checkpoints!.Remove(hosted.Genesis.Group);
         _toForget.Add(hosted.Genesis.Group); // Behind all its other writes to the log.
         foreach (var answer in hosted.Requests.Values.ToList())
@@ -39,9 +39,9 @@ public sealed partial class SimulatedNode
         StartSync();
     }
 
-    /// <summary>The log or the snapshots still have data of a removed replica, or the node is down, so that nobody knows.</summary>
+    /// <summary>The disk still has data of a removed replica, or the node is down, so that nobody knows.</summary>
     public bool HasLeftovers => _retired.Keys.Any(group =>
-        _wal?.Groups.Contains(group) != false || _store?.Groups.Contains(group) != false || _checkpoints?.Groups.Contains(group) != false);
+        _wal?.Groups.Contains(group) != false || Records.Stores.StateOf(group) is not null || _checkpoints!.Groups.Contains(group));
 
     // The gossip state on disk, and the retired shards of this node. If no node remembered a retired shard, the others would keep
     // it for ever.
@@ -54,6 +54,11 @@ public sealed partial class SimulatedNode
 
     private void ForgetRetired()
     {
+        foreach (var group in _retired.Keys)
+        {
+            Records.Stores.Remove(group);
+        }
+
         foreach (var group in _wal!.Groups.Where(_retired.ContainsKey).ToList())
         {
             _world.Count("retired shard found at a start");

@@ -4,7 +4,6 @@ using Flotilla.Shards.Hosting;
 using Flotilla.Simulation.Moves;
 using Flotilla.Storage.Checkpoints;
 using Flotilla.Storage.Records;
-using Flotilla.Storage.Snapshots;
 using Flotilla.Topology.Gossip;
 
 namespace Flotilla.Simulation.Nodes;
@@ -28,23 +27,20 @@ public sealed partial class SimulatedNode
         _replicas.Add(hosted);
         if (Up)
         {
-            StartReplica(hosted, _store!);
+            StartReplica(hosted);
             ScheduleRun();
         }
     }
 
-    private void StartReplica(HostedReplica hosted, SnapshotStore store)
+    private void StartReplica(HostedReplica hosted)
     {
         var (group, found) = (hosted.Genesis.Group, _wal!.Recovered(hosted.Genesis.Group));
-        var loaded = Records is null ? null : LoadedState.Recover(Records.Stores, store, group, found, SimulatedRecords.ImportBytes);
-        var recovered = Records is null ? store.Recover(group, found) : found with { Snapshot = loaded?.Meta };
+        var loaded = LoadedState.Recover(Records.Stores, _store!, group, found, SimulatedRecords.ImportBytes);
+        var recovered = found with { Snapshot = loaded?.Meta };
         var log = ReadLog(hosted.Genesis, recovered);
-        var restored = Records is null && store.Latest(group) is { } snapshot
-            ? SimulatedSnapshots.Load(store, snapshot, null)
-            : (State: loaded?.Machine, loaded?.Configuration);
         recovered = recovered with
         {
-            SnapshotConfiguration = restored.Configuration,
+            SnapshotConfiguration = loaded?.Configuration,
             Promises = hosted.Promises,
             Registers = _wal.RegisterNumbers(hosted.Genesis.Group).Last,
         };
@@ -70,8 +66,8 @@ public sealed partial class SimulatedNode
             recovered,
             _chance.Next(),
             Clock.Read(),
-            Records?.Stores.Create().Records,
-            restored: restored.State,
+            loaded is null ? Records.Stores.Create().Records : null,
+            restored: loaded?.Machine,
             boot: (ulong)Boot,
             registers: registers);
         hosted.Started(Beating(replica), recovered.HardState, log);

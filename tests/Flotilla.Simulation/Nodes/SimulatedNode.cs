@@ -28,7 +28,6 @@ public sealed partial class SimulatedNode
     private readonly List<HostedReplica> _replicas;
     private Wal? _wal;
     private SnapshotStore? _store;
-    private SimulatedSnapshots? _snapshots;
     private bool _runScheduled;
     private bool _syncing;
     private bool _hadLog;
@@ -92,8 +91,8 @@ public sealed partial class SimulatedNode
     /// <summary>The highest format level that the process knows to be committed in a shard.</summary>
     public int Level { get; set; } = FormatLevel.First;
 
-    /// <summary>The node's records on disk; null in runs that have all records in memory.</summary>
-    public SimulatedRecords? Records { get; private set; }
+    /// <summary>The node's records on disk. It must have been started.</summary>
+    public SimulatedRecords Records { get => field ?? throw new InvalidOperationException($"{Id} has never run."); private set; }
 
     /// <summary>How often it was started.</summary>
     public int Boot { get; private set; }
@@ -114,17 +113,11 @@ public sealed partial class SimulatedNode
             Owner = Incarnation.Value,
             GenerationSeed = _chance.Next(),
         });
-        Records = _world.Options.CacheBytes == 0 ? null : new SimulatedRecords(_world, this, _chance.Fork());
-        var store = _store = SnapshotStore.Open(Disk.Folder("snapshots"), new SnapshotOptions
-        {
-            IdSeed = _chance.Next(),
-            Retired = _retired.Keys.ToHashSet(),
-            CheckpointOf = group => Records?.Stores.StateOf(group)?.Index ?? default,
-        });
+        Records = new SimulatedRecords(_world, this, _chance.Fork());
+        _store = SnapshotStore.Open(Disk.Folder("snapshots"), new SnapshotOptions { IdSeed = 0 });
         Boot++;
         _checkpoints = CheckpointStore.Open(Disk.Folder("snapshots"), (ulong)Boot, _retired.Keys.ToHashSet());
         ForgetRetired();
-        _snapshots = new SimulatedSnapshots(_world, this, store, _chance.Fork());
         Up = true;
         Paused = false;
         DisturbedAtUs = MostLateUs > 0 ? long.MaxValue : _world.Scheduler.NowUs;
@@ -138,7 +131,7 @@ public sealed partial class SimulatedNode
         Introduce();
         foreach (var hosted in Replicas)
         {
-            StartReplica(hosted, store);
+            StartReplica(hosted);
         }
 
         _isRolledBack = false;
@@ -165,7 +158,7 @@ public sealed partial class SimulatedNode
             hosted.Promises = hosted.Replica.Raft.Promises;
         }
 
-        _snapshots!.Interrupt(Disk);
+        Records.Interrupt();
         InterruptCheckpoints();
         Up = false;
         Paused = false;
@@ -348,19 +341,14 @@ public sealed partial class SimulatedNode
         }
 
         CarryRegisters(hosted, output);
-        Records?.CarryOut(hosted, output);
+        Records.CarryOut(hosted, output);
         foreach (var invariant in _world.Invariants)
         {
             invariant.Stepped(hosted);
         }
 
         TellOfMoves(hosted, output);
-        if (output.Image is { } image)
-        {
-            _snapshots!.Write(hosted, image);
-        }
-
-        var busy = output.Image is not null || output.Checkpoint is not null
+        var busy = output.Checkpoint is not null
             || output.RegisterPersist is not null
             || inbox.Count + output.Effects.Count + output.Replies.Count + output.Pages.Count + output.RegisterSends.Count > 0;
         foreach (var (id, result) in output.Replies)
@@ -445,16 +433,7 @@ public sealed partial class SimulatedNode
                 _toRelease.Add((hosted, release.Through));
                 break;
             case Effect.ReadStream or Effect.CloseStream or Effect.ImportChunk or Effect.EndImport:
-                Records!.Streams.CarryOut(hosted, effect);
-                break;
-            case Effect.ReadSnapshot read:
-                _snapshots!.Read(hosted, read);
-                break;
-            case Effect.StoreSnapshot store:
-                _snapshots!.Store(hosted, store);
-                break;
-            case Effect.DropSnapshot drop:
-                _snapshots!.Drop(hosted, drop.Snapshot);
+                Records.Streams.CarryOut(hosted, effect);
                 break;
             case Effect.ConfigurationChanged changed:
                 _world.Say(hosted, $"goes by {changed.Configuration}");

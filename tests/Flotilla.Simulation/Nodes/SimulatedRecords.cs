@@ -11,13 +11,15 @@ using Flotilla.Testing.Records;
 namespace Flotilla.Simulation.Nodes;
 
 /// <summary>
-/// The records of one process on its disk, behind tiny caches. Reads fail, or end late and in any order. A checkpoint may fail, lose power
+/// The records of one process on its disk, behind caches that may be tiny. Reads fail, or end late and in any order. A checkpoint may fail, lose power
 /// at any step, or overtake a read that has seen the older records.
 /// </summary>
 public sealed class SimulatedRecords(World world, SimulatedNode node, Chance chance)
 {
     /// <summary>An import takes several commits.</summary>
     public const int ImportBytes = 1000;
+
+    private const long TinyCacheBytes = 1500;
 
     private readonly int _boot = node.Boot + 1;
     private readonly ArrayBufferWriter<byte> _buffer = new();
@@ -28,7 +30,7 @@ public sealed class SimulatedRecords(World world, SimulatedNode node, Chance cha
         new(new SimulatedRecordDisk(node.Disk.Folder("records")), node.Incarnation) { Slabs = new CheckedSlabs() };
 
     /// <summary>The size of each cache.</summary>
-    public long CacheBytes { get; } = chance.Hit(0.3) ? 0 : chance.Between(0, world.Options.CacheBytes);
+    public long CacheBytes { get; } = world.Options.TinyCaches ? DrawTinySize(chance) : long.MaxValue;
 
     internal SimulatedStreams Streams => field ??= new SimulatedStreams(world, node, Stores, chance);
 
@@ -39,15 +41,10 @@ public sealed class SimulatedRecords(World world, SimulatedNode node, Chance cha
     public void CarryOut(HostedReplica hosted, ReplicaOutput output)
     {
         hosted.Replica.Cache!.MaxBytes = CacheBytes;
-        if (output.Image is { } image)
-        {
-            _ = All(image.Changes!); // Makes them readable.
-        }
-
         Streams.CheckViews(hosted);
         if (output.Stream is { } stream)
         {
-            _ = All(stream.Image.Changes!);
+            _ = All(stream.Image.Changes!); // Makes them readable.
             Streams.Open(hosted, stream);
         }
 
@@ -77,6 +74,13 @@ public sealed class SimulatedRecords(World world, SimulatedNode node, Chance cha
         }
     }
 
+    /// <summary>Deletes the records of a removed replica.</summary>
+    public void Remove(HostedReplica hosted)
+    {
+        _writing.RemoveAll(writing => writing.Hosted == hosted);
+        Stores.Remove(hosted.Genesis.Group);
+    }
+
     /// <summary>The process is about to end, perhaps while it writes a checkpoint.</summary>
     public void Interrupt()
     {
@@ -91,6 +95,8 @@ public sealed class SimulatedRecords(World world, SimulatedNode node, Chance cha
             }
         }
     }
+
+    private static long DrawTinySize(Chance chance) => chance.Hit(0.3) ? 0 : chance.Between(0, TinyCacheBytes);
 
     /// <summary>A throttle ends with time. Every other lag asks for a checkpoint, and ends with it.</summary>
     private void Lag(HostedReplica hosted, CheckpointLag lag)

@@ -1,5 +1,4 @@
 using Flotilla.Linearizability;
-using Flotilla.Primitives;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.Requests.Batches;
 using Version = Flotilla.Data.Version;
@@ -64,7 +63,7 @@ public sealed class Transfers(World world, Workload workload, Chance chance)
         var steps = chance.Hit(0.2) ? ManySteps : 1;
         var amount = 1 + chance.Below(9);
         var isDoomed = chance.Hit(0.25);
-        var isRedisBatch = _requests % 2 == 1 && world.Options.FirstLevel >= FormatLevel.RedisCommands;
+        var isRedisBatch = _requests % 2 == 1;
         var request = new ClientRequest(teller, OperationKind.Increment, from, null, 0, null, default, true, 0, world.Scheduler.NowUs)
         {
             Batch = isRedisBatch ? Script(from, to, amount, steps, isDoomed) : Batch(from, to, amount, steps, isDoomed),

@@ -18,7 +18,7 @@ internal static class EpochText
     {
         if (entry.Kind == EntryKind.Configuration)
         {
-            return $"members {ConfigurationCodec.Decode(entry.Payload.Span)}";
+            return $"members {string.Join(' ', ConfigurationCodec.Decode(entry.Payload.Span)!.Members)}";
         }
 
         if (entry.Kind != EntryKind.Command)

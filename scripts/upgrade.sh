@@ -5,11 +5,11 @@
 # write, and on a history that is not linearizable. A second cluster is upgraded while slots move and a new replica is on its
 # way. Takes about six minutes.
 #
-# From 97d4b0d4 on, Redis clients also fill collections by scripts and transactions, and nodes are killed, so that each
+# Redis clients also fill collections by scripts and transactions, and nodes are killed, so that each
 # release replays the other's logs. These clients may get the errors of an outage; all their values are checked.
-# The nodes then also hold three times as much data as their caches, which each release reads back and overwrites in turn.
+# The nodes also hold three times as much data as their caches, which each release reads back and overwrites in turn.
 #
-#   scripts/upgrade.sh [COMMIT]          (default: 56e217ec, the last release; the first is 1b6bace)
+#   scripts/upgrade.sh [COMMIT]          (default: 56e217ec, the last release; or a later commit)
 #
 # NO_BUILD=1 uses the last build.
 set -euo pipefail

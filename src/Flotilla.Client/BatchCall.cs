@@ -14,8 +14,7 @@ namespace Flotilla.Client;
 /// <para>Commands of one key keep their order. A write is not retried after a later write of the same key has taken effect,
 /// except for increments, whose order does not matter. A get behind a retried write is read again.</para>
 /// <para>Shards in the modes quorum and async only accept idempotency keys that they have issued, one for each write. So there
-/// puts and deletes are sent one by one, unless <see cref="FlotillaClientOptions.ExactlyOnce"/> is off. All commands are sent one
-/// by one to a node of a release without batches.</para>
+/// puts and deletes are sent one by one, unless <see cref="FlotillaClientOptions.ExactlyOnce"/> is off.</para>
 /// </remarks>
 internal sealed class BatchCall(
     FlotillaClient client,
@@ -322,8 +321,6 @@ internal sealed class BatchCall(
     // Whether the batch has refused a command that can succeed as a request of its own.
     private bool MustBeSentAlone(int index) => _results[index] is { Outcome: not CallOutcome.Unknown, Error.Code: { } code } && code switch
     {
-        "unknown_route" => commands[index].Op != BatchOp.Check, // The node's release has no batches.
-
         // In the modes quorum and async, an unconditional put or delete needs an idempotency key that the shard has issued.
         "unsupported_in_mode" => options.ExactlyOnce
             && commands[index].Op is BatchOp.Put or BatchOp.Delete

@@ -55,7 +55,7 @@ public sealed partial class FlotillaClient
                 _ = BatchJson.Read(response.Body.Span, indexes, results);
                 return new AtomicResult(CallOutcome.Ok, results, null, null);
             },
-            static (outcome, error, version) => new AtomicResult(outcome, [], version, WithUpgradeHint(error)),
+            static (outcome, error, version) => new AtomicResult(outcome, [], version, error),
             cancel);
     }
 
@@ -101,9 +101,6 @@ public sealed partial class FlotillaClient
             throw new ArgumentException("An empty prefix would delete all records.", nameof(prefix));
         }
     }
-
-    private static CallError WithUpgradeHint(CallError error) => error.Code is not "unknown_route" ? error
-        : error with { Message = "the node runs an older release, which has no batches: nothing was written" };
 
     /// <summary>Sends a command of a batch alone, as part of a call that began at <paramref name="started"/>.</summary>
     internal async ValueTask<BatchResult> SendAsync(BatchCommand command, bool stale, long started, CancellationToken cancel)

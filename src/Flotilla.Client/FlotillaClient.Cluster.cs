@@ -52,8 +52,7 @@ public sealed partial class FlotillaClient
     public ValueTask<DocumentResult<RaftStatusDocument>> RaftStatusAsync(CancellationToken cancel = default) =>
         DocumentAsync("/raft/status", DocumentsJson.Default.RaftStatusDocument, cancel);
 
-    /// <summary>Gets the replicas of <paramref name="node"/> through any endpoint (<c>GET /raft/status?node=…</c>). An endpoint that runs
-    /// an older release returns its own replicas instead, so check <see cref="RaftStatusDocument.Node"/>.</summary>
+    /// <summary>Gets the replicas of <paramref name="node"/> through any endpoint (<c>GET /raft/status?node=…</c>).</summary>
     public ValueTask<DocumentResult<RaftStatusDocument>> RaftStatusOfAsync(string node, CancellationToken cancel = default) =>
         DocumentAsync($"/raft/status?node={Uri.EscapeDataString(node)}", DocumentsJson.Default.RaftStatusDocument, cancel);
 

@@ -36,7 +36,7 @@ public sealed partial class FlotillaClient
         DocumentAsync(UserRequest("POST", name, "/token"), UserDocumentsJson.Default.TokenDocument, cancel);
 
     /// <summary>Creates a token that expires after <c>life</c>, which must be at least one second (<c>POST /users/{name}/token</c>). The
-    /// user's existing tokens stay valid. Nodes older than 1.5.0 create a token that never expires.</summary>
+    /// user's existing tokens stay valid.</summary>
     public ValueTask<DocumentResult<TokenDocument>> AddTokenAsync(string name, TimeSpan life, CancellationToken cancel = default) =>
         DocumentAsync(
             UserRequest("POST", name, "/token") with

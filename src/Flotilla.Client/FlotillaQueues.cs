@@ -159,10 +159,7 @@ public static class FlotillaQueues
         where T : class
     {
         ArgumentNullException.ThrowIfNull(client);
-        var result = await client.DocumentAsync(request, type, cancel).ConfigureAwait(false);
-        return result.Error is { Code: "unknown_route" } unknown
-            ? result with { Error = unknown with { Message = "job queues need release 1.10.0 or later on all nodes" } }
-            : result;
+        return await client.DocumentAsync(request, type, cancel).ConfigureAwait(false);
     }
 }
 

@@ -8,7 +8,7 @@ namespace Flotilla.Client;
 /// that source-generated contexts can reference it.
 /// </summary>
 /// <remarks>
-/// Releases up to 1.9.0 serialized every version as <c>{}</c>. The converter reads that as 0.0.0.1, which matches no record and is lower
+/// Old releases serialized every version as <c>{}</c>. The converter reads that as 0.0.0.1, which matches no record and is lower
 /// than every fencing token.
 /// </remarks>
 public sealed class RecordVersionJsonConverter : JsonConverter<RecordVersion>

@@ -1,4 +1,3 @@
-using Flotilla.Primitives;
 using Flotilla.Topology.Access;
 
 namespace Flotilla.Node;
@@ -20,12 +19,6 @@ public interface IAccess
 
     /// <summary>Begins to ask for confirmations, which <see cref="AgeMs"/> needs.</summary>
     void MeasureAge();
-
-    /// <summary>
-    /// Whether the log that stores the document supports pages. Before <see cref="FormatLevel.ManyUsers"/> the document is page 0 alone,
-    /// and a change is its new content.
-    /// </summary>
-    bool HasPages { get; }
 
     /// <summary>The nodes that do not answer this process, which may be why it does not know the document.</summary>
     IReadOnlyList<Raft.NodeId> Silent => [];

@@ -210,9 +210,6 @@ public sealed record ClusterStatus(
 
     /// <summary>The cluster's quotas.</summary>
     public QuotaTable Quotas { get; init; } = QuotaTable.Empty;
-
-    /// <summary>The upgrade to Redis databases is finished. One shard shows that, since new shards begin at the first level.</summary>
-    public bool HasRedisDatabases => Shards.Any(static shard => shard.Level >= FormatLevel.RedisDatabases);
 }
 
 /// <summary>The memory of a node, in bytes (docs/operate/plan.md).</summary>
@@ -317,7 +314,7 @@ public sealed record ShardStatus(
     public bool IsOpen { get; init; }
 
     /// <summary>The format level of its log.</summary>
-    public int Level { get; init; } = FormatLevel.First;
+    public int Level { get; init; } = FormatLevel.Newest;
 
     /// <summary>The version of the ring that it uses.</summary>
     public int Ring { get; init; } = Topology.Ring.First;

@@ -13,7 +13,7 @@ public interface IInsightCalls
     /// <summary>Sets what answers the questions of others, on the thread pool. An empty answer is a refusal.</summary>
     void Serve(Func<ReadOnlyMemory<byte>, Task<byte[]>> answer);
 
-    /// <summary>Asks once. The answer is empty if none came in time, or if the process runs an earlier release.</summary>
+    /// <summary>Asks once. The answer is empty if none came in time.</summary>
     Task<ReadOnlyMemory<byte>> QueryAsync(NodeId process, ReadOnlyMemory<byte> question, int timeoutMs);
 }
 

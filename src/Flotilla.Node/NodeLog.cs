@@ -222,6 +222,16 @@ internal static partial class NodeLog
     public static partial void LevelIsReached(this ILogger log, int level);
 
     [LoggerMessage(
+        EventId = 2218, Level = LogLevel.Information, Message = "Shard {Shard}: its data is converted from format level {From} to {To}.")]
+    public static partial void ShardIsConverted(this ILogger log, ShardId shard, int from, int to);
+
+    [LoggerMessage(
+        EventId = 2219, Level = LogLevel.Warning,
+        Message = "Shard {Shard}: {Keys} keys begin with {{redis:NAME}}, and now belong to the Redis database NAME. "
+            + "Redis clients no longer find them in database 0. Other clients see no difference.")]
+    public static partial void KeysMoveToDatabases(this ILogger log, ShardId shard, long keys);
+
+    [LoggerMessage(
         EventId = 2204, Level = LogLevel.Information,
         Message = "Shard {Shard}: {Leader} has added this node, which now has a replica.")]
     public static partial void BeginsToHost(this ILogger log, ShardId shard, NodeId leader);
@@ -270,17 +280,6 @@ internal static partial class NodeLog
             + "The shard continues with its other voters. "
             + "Restore the old directory, or remove the node with flotilla remove-node; it is then added again.")]
     public static partial void MembershipIsTaken(this ILogger log, ShardId shard);
-
-    [LoggerMessage(
-        EventId = 2300, Level = LogLevel.Information,
-        Message = "Shard {Shard}: wrote a snapshot up to entry {Index} ({Bytes} bytes, in {Took}). The log before it can be deleted.")]
-    public static partial void SnapshotTaken(this ILogger log, ShardId shard, ulong index, long bytes, TimeSpan took);
-
-    [LoggerMessage(
-        EventId = 2301, Level = LogLevel.Warning,
-        Message = "Shard {Shard}: a snapshot could not be written: {Reason} The log grows until the next attempt succeeds. "
-            + "Check the disk and its free space.")]
-    public static partial void SnapshotFailed(this ILogger log, ShardId shard, string reason);
 
     [LoggerMessage(
         EventId = 2302, Level = LogLevel.Warning,

@@ -62,11 +62,6 @@ internal static class NodeMetrics
         null,
         "1 while the node refuses new writes because its disk is nearly full or a file system quota is used up.");
 
-    /// <summary>Seconds that writing one snapshot took.</summary>
-    public static readonly Histogram<double> SnapshotSeconds = Meter.CreateHistogram<double>(
-        "flotilla_snapshot_write_seconds", "s", "Time to write one shard's snapshot to its file.",
-        advice: new InstrumentAdvice<double> { HistogramBucketBoundaries = [0.01, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30] });
-
     /// <summary>Seconds that one commit of checkpoints took.</summary>
     public static readonly Histogram<double> CheckpointSeconds = Meter.CreateHistogram<double>(
         "flotilla_checkpoint_seconds", "s", "Time to write a checkpoint to disk, including any wait for compaction.",

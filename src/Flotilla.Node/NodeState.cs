@@ -5,7 +5,6 @@ using Flotilla.Storage;
 using Flotilla.Storage.Checkpoints;
 using Flotilla.Storage.Identity;
 using Flotilla.Storage.Records;
-using Flotilla.Storage.Snapshots;
 using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Flotilla.Node;
@@ -21,7 +20,6 @@ namespace Flotilla.Node;
 /// <param name="Incarnation">The id of this data directory.</param>
 /// <param name="BootNumber">How often the node was started.</param>
 /// <param name="Wal">The open log. Only the shell uses it until it has stopped.</param>
-/// <param name="Snapshots">The node's snapshots.</param>
 /// <param name="Checkpoints">The checkpoints of its shards' registers.</param>
 /// <param name="FreeBytes">Returns the free bytes on the log's disk.</param>
 /// <param name="Topology">The stored gossip table.</param>
@@ -34,7 +32,7 @@ namespace Flotilla.Node;
 /// <param name="KeepRetired">Stores durably that the node never hosts a shard again, with the same rules as <c>KeepShard</c>.</param>
 public sealed record NodeState(
     Genesis Genesis, GenesisFlags Flags, IReadOnlyList<ClusterMember> Known, bool HasEntered, Incarnation Incarnation,
-    ulong BootNumber, Wal Wal, SnapshotStore Snapshots, CheckpointStore Checkpoints, Func<long> FreeBytes, HintFile Topology,
+    ulong BootNumber, Wal Wal, CheckpointStore Checkpoints, Func<long> FreeBytes, HintFile Topology,
     IReadOnlyList<LateShard> LateShards, Action<LateShard> KeepShard, IReadOnlyList<RetiredShard> Retired,
     Action<RetiredShard> KeepRetired)
 {

@@ -24,9 +24,9 @@ public readonly record struct ShardCapabilities(int Level, ShardReplication Repl
     /// <summary>The shard; the default value if it is not known.</summary>
     public ShardId Shard { get; init; }
 
-    /// <summary>True if the shard executes several pipelined Redis commands as one request.</summary>
-    public bool AcceptsSubBatches => LogSupports(FormatLevel.RedisDatabases);
+    /// <summary>True if the shard uses its log. Only then it executes Redis commands and transactions.</summary>
+    public bool UsesLog => Replication == ShardReplication.Log;
 
     /// <summary>Whether the shard uses its log, and that log has reached the format level of a feature.</summary>
-    public bool LogSupports(int level) => Replication == ShardReplication.Log && Level >= level;
+    public bool LogSupports(int level) => UsesLog && Level >= level;
 }

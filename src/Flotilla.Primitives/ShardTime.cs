@@ -3,7 +3,7 @@ namespace Flotilla.Primitives;
 /// <summary>
 /// Converts between a shard's two clocks. Its <b>log time</b> (<see cref="LogTime"/>) never decreases, and decides when records expire. Its
 /// <b>wall time</b> is what clients give and see. Both count milliseconds since the Unix epoch. They are equal until the system clocks of a
-/// majority of the voters are stepped, and always equal below <see cref="FormatLevel.AgreedTime"/>. The shard is <em>set back</em> when its
+/// majority of the voters are stepped, and always equal in old entries. The shard is <em>set back</em> when its
 /// wall time steps backwards.
 /// <para>That matters to idempotency keys. Each has an <em>end time</em>: the wall time until which its client may retry the write, and
 /// after which the stored result may be deleted. This struct is part of the replicated state; <c>LogClock</c> has the invariants.</para>

@@ -1,5 +1,3 @@
-using Flotilla.Primitives;
-
 namespace Flotilla.Raft;
 
 /// <summary>
@@ -10,7 +8,7 @@ namespace Flotilla.Raft;
 /// <param name="Value">The same at all replicas that applied the same entries with the same effects. Never 0.</param>
 public readonly record struct Checksum(LogIndex Index, ulong Value)
 {
-    /// <summary>There is no checksum, for example below <see cref="FormatLevel.Checksums"/>.</summary>
+    /// <summary>There is no checksum, as in old data that is not converted yet.</summary>
     public bool IsNone => Value == 0;
 }
 

@@ -91,22 +91,6 @@ public closed record Effect
     /// <summary>Ends the import of a stream, and deletes its store unless that was installed.</summary>
     public sealed record EndImport(Snapshots.StreamId Stream) : Effect;
 
-    /// <summary>
-    /// Reads up to <paramref name="MaxBytes"/> of a snapshot file at <paramref name="Offset"/> for <paramref name="To"/>. The
-    /// host reports <see cref="Snapshots.SnapshotFiles.ChunkRead"/>. At most one read per peer is in progress.
-    /// </summary>
-    public sealed record ReadSnapshot(NodeId To, SnapshotMeta Snapshot, long Offset, int MaxBytes) : Effect;
-
-    /// <summary>
-    /// Stores a chunk of a snapshot file. The host reports <see cref="Snapshots.SnapshotFiles.ChunkStored"/>. A chunk of another file makes
-    /// the host abandon the previous file. After the last chunk the host verifies the whole file, makes it durable, loads it, and reports
-    /// <see cref="Raft.SnapshotInstalled"/> instead. At most one store is in progress.
-    /// </summary>
-    public sealed record StoreSnapshot(SnapshotMeta Snapshot, long Offset, ReadOnlyMemory<byte> Data, uint Crc) : Effect;
-
-    /// <summary>Deletes a snapshot, or the received part of one, that is no longer needed.</summary>
-    public sealed record DropSnapshot(SnapshotMeta Snapshot) : Effect;
-
     /// <summary>A different configuration is in force, committed or not. The host needs its members' addresses.</summary>
     public sealed record ConfigurationChanged(Membership.Configuration Configuration) : Effect;
 

@@ -1,4 +1,3 @@
-using Flotilla.Primitives;
 using Flotilla.Raft.Membership;
 using Flotilla.Raft.Progress;
 
@@ -83,7 +82,7 @@ public sealed partial class Raft
 
     /// <summary>This leader's comparisons call for other marks than the configuration has, and it may append a configuration now.</summary>
     private bool MarksAreDue =>
-        ReplicasDiffer && Level >= FormatLevel.Checksums && MayChange() == ChangeOutcome.Accepted && !DueMarks.Equals(Configuration);
+        ReplicasDiffer && IsConverted && MayChange() == ChangeOutcome.Accepted && !DueMarks.Equals(Configuration);
 
     /// <summary>The configuration with the sides that this leader knows.</summary>
     private Configuration DueMarks

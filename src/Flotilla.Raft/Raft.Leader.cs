@@ -30,7 +30,7 @@ public sealed partial class Raft
                 return Instant.Never;
             }
 
-            var next = Instant.Min(Instant.Min(_heartbeatAt, _checkQuorumAt), Instant.Min(Files.Deadline, ChainDeadline));
+            var next = Instant.Min(Instant.Min(_heartbeatAt, _checkQuorumAt), ChainDeadline);
             if (_followers.Count > 0 && _underWay.Count > 0 && !DiskIsStalled)
             {
                 // Wake just after the moment at which the disk would count as stalled.
@@ -141,7 +141,6 @@ public sealed partial class Raft
         _farewells.Clear();
         _stepDownCause = _transfer is { BecauseDiskStalls: true } ? StepDownCause.DiskStalls : StepDownCause.None;
         _transfer = null;
-        Files.DropUnused();
         FailAllReads();
     }
 
@@ -353,7 +352,6 @@ public sealed partial class Raft
             {
                 follower.Acknowledged(reply.MatchIndex);
                 NoteGrant(follower, reply.Lease);
-                Files.DropUnused();
                 MaybeCommit();
                 MaybeFinishTransfer(follower);
             }

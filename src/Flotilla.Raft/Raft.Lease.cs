@@ -1,4 +1,3 @@
-using Flotilla.Primitives;
 using Flotilla.Raft.Membership;
 using Flotilla.Raft.Progress;
 
@@ -21,8 +20,6 @@ namespace Flotilla.Raft;
 /// arrive. So a leader whose transfer has failed can take a new lease (hazard 32).</item>
 /// <item><b>Grants are counted at each read,</b> among the voters of that moment, like the answers to a round. So a membership change
 /// needs no rule of its own. The leader counts itself, because it forgets all grants before it votes.</item>
-/// <item><b>Earlier releases do not know invariant 3.</b> So a grant counts only if the follower's disk holds a configuration of level
-/// <see cref="FormatLevel.Leases"/>, which they cannot read.</item>
 /// </list>
 /// <para>Only reads renew a lease, and only time or a transfer ends a grant. So quiet groups need no rule. Neither does a chain, since
 /// heartbeats are never relayed.</para>
@@ -50,11 +47,9 @@ public sealed partial class Raft
 
     private Instant PostponedDeadline => _postponed.Count > 0 ? BoundUntil : Instant.Never;
 
-    private bool UsesLeases => _options.ReadsByLease && Level >= FormatLevel.Leases;
-
     /// <summary>Whether this replica would serve a read at this time without asking others.</summary>
     public bool HoldsLease(Instant now) =>
-        UsesLeases && Role == Role.Leader && CommitIndex >= _termStart
+        _options.ReadsByLease && Role == Role.Leader && CommitIndex >= _termStart
         && IsGrantedBy(Configuration.Voters, now)
         && (!Configuration.IsJoint || IsGrantedBy(Configuration.OldVoters, now));
 
@@ -86,7 +81,7 @@ public sealed partial class Raft
     /// <summary>Serves all waiting reads if the lease holds. This includes those of a round, so reads keep their order.</summary>
     private void ReadByLease()
     {
-        if (_waitingReads.Count == 0 || !UsesLeases)
+        if (_waitingReads.Count == 0 || !_options.ReadsByLease)
         {
             return;
         }
@@ -119,7 +114,7 @@ public sealed partial class Raft
     /// <summary>Grants a lease to the leader of this term. Returns the <see cref="Message.Lease"/> of the reply.</summary>
     private Instant Grant(Instant lease)
     {
-        if (lease == default || !UsesLeases)
+        if (lease == default || !_options.ReadsByLease)
         {
             return default;
         }

@@ -1,3 +1,4 @@
+using Flotilla.Primitives;
 using Flotilla.Raft.Membership;
 
 namespace Flotilla.Raft;
@@ -15,12 +16,16 @@ namespace Flotilla.Raft;
 /// process at that moment.</item>
 /// <item>A snapshot holds committed entries only. A node that has committed a level does not connect to a process that cannot
 /// read it, and does not accept it as a new member. The host takes care of both.</item>
+/// <item>A log below <see cref="FormatLevel.Oldest"/> is <i>converted</i>: its leader raises it to that level without asking anybody
+/// (<see cref="Convert"/>). That is safe because the host connects to no process that cannot read that level.</item>
 /// </list>
 /// </content>
 public sealed partial class Raft
 {
     /// <summary>The highest format level that new entries of this log may use.</summary>
     public int Level => Configuration.Level;
+
+    private bool IsConverted => Level >= FormatLevel.Oldest;
 
     /// <summary>
     /// The members that cannot read a level. The level cannot be raised while there are any. <paramref name="readers"/> says whether
@@ -32,6 +37,9 @@ public sealed partial class Raft
                 .Select(static member => member.Id)
                 .Where(id => id == _self ? level > _options.NewestLevel : !readers(id))
         ];
+
+    /// <summary>Raises a log of an old format level to the oldest level that is served, if this replica leads.</summary>
+    public ChangeOutcome Convert(Instant now) => RaiseLevel(FormatLevel.Oldest, static _ => true, now);
 
     /// <summary>Raises the format level of the log, if this replica leads and every member can read the level.</summary>
     /// <param name="level">The new level. Nothing changes if it is not above the current one.</param>

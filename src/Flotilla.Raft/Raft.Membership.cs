@@ -1,4 +1,3 @@
-using Flotilla.Primitives;
 using Flotilla.Raft.Membership;
 using Flotilla.Raft.Progress;
 
@@ -140,8 +139,7 @@ public sealed partial class Raft
         }
 
         // If replicas have diverged, the removed one may hold the only correct data, so its node must not delete it.
-        var isKept = ReplicasDiffer && Level >= FormatLevel.Placement;
-        return Change(Configuration.Removing(id).Keeping(isKept ? [IncarnationOf(id)] : []));
+        return Change(Configuration.Removing(id).Keeping(ReplicasDiffer ? [IncarnationOf(id)] : []));
     }
 
     /// <summary>
@@ -364,7 +362,6 @@ public sealed partial class Raft
             {
                 _farewells.Remove(follower.Id);
                 _followers.Remove(follower);
-                Files.DropUnused();
             }
         }
     }

@@ -118,7 +118,7 @@ public sealed partial class Raft
     /// <summary>The whole log is committed, applied and durable.</summary>
     private bool IsLogSettled => CommitIndex == Log.LastIndex && _applied >= CommitIndex && _durableIndex == Log.LastIndex;
 
-    private bool HasDiskWork => _underWay.Count > 0 || _unpersisted.Count > 0 || HasUnwrittenHardState || Files.IsStoring;
+    private bool HasDiskWork => _underWay.Count > 0 || _unpersisted.Count > 0 || HasUnwrittenHardState;
 
     private bool HasWaitingReads => _waitingReads.Count > 0 || _roundReads.Count > 0;
 

@@ -1,3 +1,4 @@
+using Flotilla.Primitives;
 using Flotilla.Raft.Membership;
 
 namespace Flotilla.Raft;
@@ -74,7 +75,10 @@ public sealed partial class Raft
         var recoveryTerm = new Term(Math.Max(termFromClock, Term.Value + (2 * RecoveryTerms)));
         BecomeFollower(recoveryTerm, default);
         _votedFor = _self;
-        var survivorAlone = WithKnownIncarnations(Configuration).WithIncarnations(known).Recovering(_self, CommitIndex);
+
+        // A log of an old level is converted by the same entry, so that the recovery follows the rules of a level that is served.
+        var members = WithKnownIncarnations(Configuration).WithIncarnations(known).AtLevel(Math.Max(Level, FormatLevel.Oldest));
+        var survivorAlone = members.Recovering(_self, CommitIndex);
         AppendToLog(new Entry(Log.LastIndex.Next, Term, EntryKind.Configuration, ConfigurationCodec.Encode(survivorAlone)));
         IsRemoved = false;
         StartPreVote();
@@ -135,7 +139,7 @@ public sealed partial class Raft
     }
 
     // Sends a heartbeat that names this replica's own data directory as the receiver's. That is never the lost replica's directory, so
-    // the lost replica expels itself. An earlier release ignores the directory, but at least follows, and requests no votes.
+    // the lost replica expels itself.
     private void TellThatItIsShutOut(NodeId lost)
     {
         if (!Leader.IsNone)

@@ -5,10 +5,9 @@ using Flotilla.Raft.Snapshots;
 namespace Flotilla.Raft;
 
 /// <content>
-/// Snapshots (the paper, section 7; dissertation, chapter 5). The log is truncated behind a durable state, which is a checkpoint or a
-/// snapshot file. A follower that needs removed entries gets a snapshot in chunks (figure 13; the folder <c>Snapshots</c>).
-/// <para>A <i>checkpoint</i> is a durable state of the state machine that has no snapshot file. A <i>stream</i> is a snapshot that the
-/// leader sends directly from a frozen read view of its state, without writing a file first.</para>
+/// Snapshots (the paper, section 7; dissertation, chapter 5). The log is truncated behind a <i>checkpoint</i>, which is a durable state of
+/// the state machine. A follower that needs removed entries gets a <i>stream</i>: a snapshot that the leader sends in chunks, from a frozen
+/// read view of its state (figure 13; the folder <c>Snapshots</c>).
 /// <list type="number">
 /// <item>A state is durable before the log deletes entries that it holds. So state and log together always hold the whole
 /// history.</item>
@@ -32,21 +31,14 @@ public sealed partial class Raft
     /// <summary>The stream that this replica receives as a follower.</summary>
     public StreamReceiver StreamReceiver { get; }
 
-    /// <summary>The snapshots that are files.</summary>
-    public SnapshotFiles Files { get; }
-
     /// <summary>The last entry of the newest checkpoint; 0 for none.</summary>
     public LogIndex CheckpointIndex { get; private set; }
-
-    /// <summary>The last entry that a snapshot file or a checkpoint holds.</summary>
-    public LogIndex SavedIndex => LogIndex.Max(CheckpointIndex, Files.Newest?.Index ?? LogIndex.Zero);
 
     /// <summary>About how large a snapshot of the present state would be, in bytes. The host keeps it up to date.</summary>
     public long StateBytes { get; set; }
 
-    /// <summary>A follower is getting a snapshot, or waits for the file that is being written.</summary>
-    public bool SendsSnapshot =>
-        _followers.Exists(static follower => follower.Transfer is { Offset: > 0 }) || (Files.UnderWay is not null && Files.IsLacking);
+    /// <summary>A follower is getting a snapshot.</summary>
+    public bool SendsSnapshot => _followers.Exists(static follower => follower.Transfer is { Offset: > 0 });
 
     /// <summary>The snapshots that are being sent: the receiver, the bytes that have arrived, and the approximate total.</summary>
     public IEnumerable<(NodeId To, long Bytes, long BytesTotal)> SentSnapshots => _followers
@@ -64,19 +56,9 @@ public sealed partial class Raft
         Compact();
     }
 
-    /// <summary>A snapshot of this replica's own state is durable, so the log behind it can be deleted.</summary>
-    public void SnapshotTaken(SnapshotMeta snapshot, Instant now)
-    {
-        ArgumentNullException.ThrowIfNull(snapshot);
-        _now = now;
-        Invariant.Require(snapshot.Index <= CommitIndex, "a snapshot holds committed entries only");
-        Files.Add(snapshot);
-        Compact();
-    }
-
     /// <summary>
-    /// The disk needs the space of the entries up to <paramref name="through"/>. They are deleted as soon as a snapshot holds
-    /// them, even if a follower still lacks them; it then gets the snapshot. The entries after a snapshot stay only while it is being
+    /// The disk needs the space of the entries up to <paramref name="through"/>. They are deleted as soon as a checkpoint holds
+    /// them, even if a follower still lacks them; it then gets a snapshot. The entries after a snapshot stay only while it is being
     /// sent, and while the follower catches up after it.
     /// </summary>
     public void LetGo(LogIndex through, Instant now)
@@ -86,8 +68,8 @@ public sealed partial class Raft
         Compact();
     }
 
-    /// <summary>A snapshot from the leader is durable, and the state machine has loaded it, or already had a newer state.</summary>
-    /// <param name="snapshot">The file, or the stream, which is a checkpoint now.</param>
+    /// <summary>A snapshot from the leader is durable, and the state machine has loaded it.</summary>
+    /// <param name="snapshot">The stream, which is a checkpoint now.</param>
     /// <param name="configuration">The configuration in the snapshot.</param>
     /// <param name="now">The time.</param>
     public void SnapshotInstalled(SnapshotMeta snapshot, Configuration configuration, Instant now)
@@ -96,17 +78,8 @@ public sealed partial class Raft
         ArgumentNullException.ThrowIfNull(configuration);
         _now = now;
         _applied = LogIndex.Max(_applied, snapshot.Index);
-        if (snapshot.IsStream)
-        {
-            CheckpointIndex = snapshot.Index;
-            StreamReceiver.End();
-            Files.DropUnused();
-        }
-        else
-        {
-            Files.Add(snapshot);
-        }
-
+        CheckpointIndex = snapshot.Index;
+        StreamReceiver.End();
         if (snapshot.Index <= CommitIndex)
         {
             Compact();
@@ -131,13 +104,13 @@ public sealed partial class Raft
         }
     }
 
-    /// <summary>Whether a follower needs a snapshot, could take one, and has answered within so many milliseconds.</summary>
-    internal bool AwaitsSnapshot(Follower follower, double silenceMs) =>
+    /// <summary>Whether a follower needs a snapshot, could take one, and has answered lately.</summary>
+    internal bool AwaitsSnapshot(Follower follower) =>
         follower.Transfer is null
         && follower.Next <= Log.Base.Index
         && !follower.HasNoSpace
         && !IsOnOtherSide(follower.Id)
-        && _now.MsSince(follower.LastHeard) < silenceMs;
+        && _now.MsSince(follower.LastHeard) < ElectionTimeoutMs;
 
     /// <summary>At a start: the disk may hold a snapshot that was installed just before the log could be reset.</summary>
     private void RecoverSnapshot(RaftRecovery recovered)
@@ -150,15 +123,7 @@ public sealed partial class Raft
             return;
         }
 
-        if (snapshot.IsCheckpoint)
-        {
-            CheckpointIndex = snapshot.Index;
-        }
-        else
-        {
-            Files.Add(snapshot);
-        }
-
+        CheckpointIndex = snapshot.Index;
         _applied = snapshot.Index;
         var configuration = recovered.SnapshotConfiguration ?? Configuration;
         if (Log.TermAt(snapshot.Index) != snapshot.Term)
@@ -191,24 +156,18 @@ public sealed partial class Raft
     }
 
     /// <summary>
-    /// Truncates the log up to the newest snapshot. It keeps a tail, and the entries that a follower needs if that follower is not too far
-    /// behind, is being sent an older snapshot, or has just installed one. Entries that <see cref="LetGo"/> has released are kept only in
-    /// the last two cases.
+    /// Truncates the log up to the checkpoint. It keeps a tail, and the entries that a follower needs if that follower is not too far
+    /// behind, is being sent a snapshot, or has just installed one. Entries that <see cref="LetGo"/> has released are kept only in the last
+    /// two cases.
     /// </summary>
     private void Compact()
     {
-        Files.DropUnused();
-
-        // The limit for truncation: the saved state, but not beyond a file that followers may get, even one that is still being written.
-        var sendableIndex = Files.Sendable?.Index ?? SavedIndex;
-        var beingWrittenIndex = _followers.Count > 0 && Files.UnderWay is { } underWay ? underWay : SavedIndex;
-        var saved = LogIndex.Min(sendableIndex, beingWrittenIndex);
-        if (saved <= Log.Base.Index)
+        if (CheckpointIndex <= Log.Base.Index)
         {
             return;
         }
 
-        var through = LogIndex.Min(saved, LogIndex.Max(_releasedThrough, Log.BeforeLast(_options.LogTailBytes)));
+        var through = LogIndex.Min(CheckpointIndex, LogIndex.Max(_releasedThrough, Log.BeforeLast(_options.LogTailBytes)));
         if (_followers.Count > 0)
         {
             var lowestMatchInReach = Log.BeforeLast(_options.MaxLagBytes);
@@ -266,14 +225,9 @@ public sealed partial class Raft
         {
             Send(from, new InstallSnapshotReply(Term, snapshot.Id, snapshot.Bytes, snapshot.Index), DurableThrough(snapshot.Index));
         }
-        else if (snapshot.IsStream)
-        {
-            Files.StopReceiving();
-            StreamReceiver.OnChunk(from, request, _now);
-        }
         else
         {
-            Files.OnChunk(from, request);
+            StreamReceiver.OnChunk(from, request, _now);
         }
     }
 
@@ -294,17 +248,12 @@ public sealed partial class Raft
             }
 
             follower.Acknowledged(reply.MatchIndex);
-            Files.DropUnused();
             MaybeCommit();
             MaybeFinishTransfer(follower);
         }
-        else if (follower.Transfer is StreamTransfer stream && stream.Snapshot.Id == reply.Id)
+        else if (follower.Transfer is { } stream && stream.Snapshot.Id == reply.Id)
         {
             StreamSender.OnReply(follower, stream, reply, _now);
-        }
-        else if (follower.Transfer is FileTransfer file && file.Snapshot.Id == reply.Id)
-        {
-            Files.OnReply(follower, file, reply, _now);
         }
     }
 }

@@ -1,4 +1,3 @@
-using Flotilla.Primitives;
 using Flotilla.Raft.Membership;
 using Flotilla.Raft.Progress;
 
@@ -25,7 +24,7 @@ public sealed partial class Raft
     /// <param name="now">The time.</param>
     public ChangeOutcome BeginCopy(Member learner, NodeId replaced, Instant now)
     {
-        Invariant.Require(Level >= FormatLevel.Placement, "earlier releases can't read a moving member");
+        Invariant.Require(IsConverted, "an old configuration can't hold a moving member");
         Invariant.Require(replaced.IsNone || Configuration.IsVoter(replaced), "a copy replaces a voter");
         return ReplicasDiffer || !Configuration.Copy.IsNone
             ? ChangeOutcome.ChangeUnderWay
@@ -51,7 +50,7 @@ public sealed partial class Raft
     private ChangeOutcome ChangeMarks(Func<Configuration, Configuration> change, Instant now)
     {
         _now = now;
-        Invariant.Require(Level >= FormatLevel.Placement, "earlier releases can't read these marks");
+        Invariant.Require(IsConverted, "an old configuration can't hold these marks");
         var outcome = MayChange();
         if (outcome != ChangeOutcome.Accepted)
         {

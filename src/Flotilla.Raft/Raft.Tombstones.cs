@@ -1,4 +1,3 @@
-using Flotilla.Primitives;
 using Flotilla.Raft.Membership;
 
 namespace Flotilla.Raft;
@@ -40,7 +39,7 @@ public sealed partial class Raft
         // The leader still sends the log to a removed member for a while, so a follower of this id is a member, or has only just left.
         var isConfigurationFinal = MayAdvance && !Configuration.IsJoint;
         var isInUse = id == _self || FollowerOf(id) is not null;
-        if (!isConfigurationFinal || isInUse || Level < FormatLevel.Placement)
+        if (!isConfigurationFinal || isInUse || !IsConverted)
         {
             return RemovalVerdict.Wait;
         }

@@ -71,7 +71,6 @@ public sealed partial class Raft
         _now = now;
 
         Log = new RaftLog(recovered);
-        Files = new SnapshotFiles(this, options);
         StreamSender = new StreamSender(this, options);
         StreamReceiver = new StreamReceiver(this, options);
         Tombstone = recovered.Tombstone;
@@ -116,7 +115,7 @@ public sealed partial class Raft
         BeginCheck();
 
         // Granted leases are not on the disk, so a restarted replica must assume that it has just granted one (Raft.Lease.cs).
-        _startBindsUntil = IsEmpty || Level < FormatLevel.Leases ? default : now.PlusMs(GrantMs);
+        _startBindsUntil = IsEmpty ? default : now.PlusMs(GrantMs);
         _leadsFirst = IsEmpty && voters.Count > 0 && (options.LowestLeadsFirst ? voters.Min() : voters[0]) == self;
         _announced = (Role.Follower, Term, default);
 
@@ -398,7 +397,6 @@ public sealed partial class Raft
             ReadByLease();
             StartReadRound();
             SendAppends();
-            Files.Send(_releasedThrough, _now);
         }
         else
         {

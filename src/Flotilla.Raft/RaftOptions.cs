@@ -96,11 +96,6 @@ public sealed record RaftOptions
     public int SnapshotChunkBytes { get; init; } = 256 << 10;
 
     /// <summary>
-    /// The rate limit for sending a snapshot file to one follower, in bytes per second. By default only the host's reads limit the rate.
-    /// </summary>
-    public int SnapshotBytesPerSecond { get; init; } = int.MaxValue;
-
-    /// <summary>
     /// A leader stops sending a snapshot to a follower that does not answer for this long, until it answers again. Milliseconds,
     /// default 10,000.
     /// </summary>
@@ -156,8 +151,8 @@ public sealed record RaftOptions
 /// <param name="Configurations">
 /// All recovered entries of kind <see cref="EntryKind.Configuration"/>, in order, without replaced and released ones.
 /// </param>
-/// <param name="Snapshot">The newest snapshot on the disk, or null. Not below <paramref name="Base"/>.</param>
-/// <param name="SnapshotConfiguration">The configuration in that snapshot.</param>
+/// <param name="Snapshot">The checkpoint on the disk, or null. Not below <paramref name="Base"/>.</param>
+/// <param name="SnapshotConfiguration">The configuration in that checkpoint.</param>
 public sealed record RaftRecovery(
     HardState HardState,
     IdentityState Identity,

@@ -28,19 +28,14 @@ public enum DataFlags
     /// <summary>The command may rewrite all elements of its collections. Redis has no name for this.</summary>
     Copies = 32,
 
-    /// <summary>
-    /// The command writes none of a record's previous content. This matters only to logs below <see cref="FormatLevel.WholeTransactions"/>.
-    /// </summary>
-    Overwrites = 64,
-
     /// <summary>The command can't be split (<see cref="Joining"/>), but runs as a transaction if its keys are in several slots.</summary>
-    Spans = 128,
+    Spans = 64,
 
     /// <summary>The command only inspects its keys, so it does not protect them from eviction.</summary>
-    Inspects = 256,
+    Inspects = 128,
 
     /// <summary>The command protects its keys from eviction even if its client has set <c>CLIENT NO-TOUCH</c>.</summary>
-    Touches = 512,
+    Touches = 256,
 }
 
 /// <summary>How the replies for single keys become one, if a command may be split because its keys have several slots.</summary>
@@ -107,8 +102,11 @@ public sealed record DataCommand : CommandSpec
     /// <summary>The command's category in Redis, such as <c>hash</c>.</summary>
     public string Group { get; init; } = "";
 
-    /// <summary>The lowest format level at which replicas know the command.</summary>
-    public int Level { get; init; } = FormatLevel.RedisCommands;
+    /// <summary>The format level that a shard needs for the command.</summary>
+    public int Level { get; init; } = FormatLevel.Oldest;
+
+    /// <summary>Whether a node may turn the command into gets, puts and deletes, which the modes without a log serve too.</summary>
+    public bool WorksWithoutLog { get; init; }
 
     /// <summary>See <see cref="Joining"/>.</summary>
     public Joining Joining { get; init; }

@@ -1,4 +1,3 @@
-using Flotilla.Primitives;
 using static Flotilla.Redis.DataFlags;
 
 namespace Flotilla.Redis;
@@ -35,18 +34,11 @@ internal static partial class DataCommands
         ScriptingGroup,
         [
             new(TraceName, 2, Write | Grows, NoKeys, RunsElsewhere) { FindKeys = static _ => default },
-            new(AnnounceName, -1, Write, NoKeys, static call => call.Reply.Ok())
-            {
-                FindKeys = static _ => default, Level = FormatLevel.AnnouncedEvents,
-            },
-            new(PublishName, 3, None, NoKeys, static call => call.Reply.Number(0))
-            {
-                FindKeys = static _ => default, Level = FormatLevel.LoggedMessages,
-            },
+            new(AnnounceName, -1, Write, NoKeys, static call => call.Reply.Ok()) { FindKeys = static _ => default },
+            new(PublishName, 3, None, NoKeys, static call => call.Reply.Number(0)) { FindKeys = static _ => default },
             .. All.Where(static row => row.Name is "hset" or "hsetnx" or "hmget" or "del").Select(static row =>
                 row with { Name = StoredScriptsPrefix + row.Name, FirstKey = 0, FindKeys = static _ => default }),
-        ],
-        FormatLevel.Collections);
+        ]);
 
     private static DataCommand[] Evals =>
         [Eval("eval", Write | Grows), Eval("evalsha", Write | Grows), Eval("eval_ro", None), Eval("evalsha_ro", None)];

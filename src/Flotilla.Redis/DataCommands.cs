@@ -26,18 +26,18 @@ internal static partial class DataCommands
 
     public static IReadOnlyList<DataCommand> All { get; } =
     [
-        .. In(ScriptingGroup, Evals, FormatLevel.Collections),
-        .. In("string", Strings),
-        .. In("keyspace", Keys),
-        .. In("hash", Hashes),
+        .. In(ScriptingGroup, Evals),
+        .. In("string", WorkingWithoutLog(Strings, except: ["lcs"])),
+        .. In("keyspace", WorkingWithoutLog(Keys, except: ["keys", "dbsize", "flushdb"])),
+        .. In("hash", WorkingWithoutLog(Hashes, except: ["hrandfield"])),
         .. In("hash", FieldRows, FormatLevel.FieldExpiry),
-        .. In("stream", Streams, FormatLevel.Collections),
-        .. In("list", ListRows, FormatLevel.Collections),
-        .. In("set", SetRows, FormatLevel.Collections),
-        .. In("sortedset", SortedSetRows, FormatLevel.Collections),
-        .. In("bitmap", BitmapRows, FormatLevel.Collections),
-        .. In("hyperloglog", HyperLogLogRows, FormatLevel.HyperLogLogs),
-        .. In("keyspace", ToolRows, FormatLevel.Collections),
+        .. In("stream", Streams),
+        .. In("list", ListRows),
+        .. In("set", SetRows),
+        .. In("sortedset", SortedSetRows),
+        .. In("bitmap", BitmapRows),
+        .. In("hyperloglog", HyperLogLogRows),
+        .. In("keyspace", ToolRows),
     ];
 
     /// <summary>The command that a shard runs when the timer of a hash expires. It is in no table, so nobody can send it.</summary>
@@ -47,33 +47,33 @@ internal static partial class DataCommands
     private static DataCommand[] Strings =>
     [
         new("get", 2, Fast | Returns, OneKey, StringCommands.Get),
-        new("set", -3, Write | Grows | Overwrites, OneKey, StringWrites.Set) { ReturnsWith = "get" },
-        new("setex", 4, Write | Grows | Overwrites, OneKey, StringWrites.SetWithExpiry),
-        new("psetex", 4, Write | Grows | Overwrites, OneKey, StringWrites.SetWithExpiry),
-        new("setnx", 3, Write | Grows | Fast | Overwrites, OneKey, StringWrites.SetIfAbsent),
-        new("getset", 3, Write | Grows | Fast | Returns | Overwrites, OneKey, StringWrites.GetSet),
-        new("getdel", 2, Write | Fast | Returns | Overwrites, OneKey, StringCommands.GetDelete),
+        new("set", -3, Write | Grows, OneKey, StringWrites.Set) { ReturnsWith = "get" },
+        new("setex", 4, Write | Grows, OneKey, StringWrites.SetWithExpiry),
+        new("psetex", 4, Write | Grows, OneKey, StringWrites.SetWithExpiry),
+        new("setnx", 3, Write | Grows | Fast, OneKey, StringWrites.SetIfAbsent),
+        new("getset", 3, Write | Grows | Fast | Returns, OneKey, StringWrites.GetSet),
+        new("getdel", 2, Write | Fast | Returns, OneKey, StringCommands.GetDelete),
         new("getex", -2, Write | Fast | Returns, OneKey, StringWrites.GetWithExpiry),
         new("append", 3, Write | Grows | Fast, OneKey, StringCommands.Append),
         new("strlen", 2, Fast, OneKey, StringCommands.Length),
         new("getrange", 4, Returns, OneKey, StringCommands.GetRange),
         new("substr", 4, Returns, OneKey, StringCommands.GetRange),
         new("setrange", 4, Write | Grows, OneKey, StringCommands.SetRange),
-        new("incr", 2, Write | Grows | Fast | Overwrites, OneKey, static call => NumberCommands.Add(call, 1)),
-        new("decr", 2, Write | Grows | Fast | Overwrites, OneKey, static call => NumberCommands.Add(call, -1)),
-        new("incrby", 3, Write | Grows | Fast | Overwrites, OneKey, NumberCommands.Add),
-        new("decrby", 3, Write | Grows | Fast | Overwrites, OneKey, NumberCommands.Subtract),
-        new("incrbyfloat", 3, Write | Grows | Fast | Overwrites, OneKey, NumberCommands.AddFraction),
+        new("incr", 2, Write | Grows | Fast, OneKey, static call => NumberCommands.Add(call, 1)),
+        new("decr", 2, Write | Grows | Fast, OneKey, static call => NumberCommands.Add(call, -1)),
+        new("incrby", 3, Write | Grows | Fast, OneKey, NumberCommands.Add),
+        new("decrby", 3, Write | Grows | Fast, OneKey, NumberCommands.Subtract),
+        new("incrbyfloat", 3, Write | Grows | Fast, OneKey, NumberCommands.AddFraction),
         new("mget", -2, Fast | Returns, AllKeys, StringCommands.GetMany) { Joining = Joining.Values },
-        new("mset", -3, Write | Grows | Overwrites, KeysWithValues, StringCommands.SetMany) { Joining = Joining.Ok },
-        new("msetnx", -3, Write | Grows | Overwrites | Spans, KeysWithValues, StringCommands.SetManyIfAbsent),
-        new("lcs", -3, Returns, TwoKeys, CommonSubsequence.Run) { Level = FormatLevel.Collections },
+        new("mset", -3, Write | Grows, KeysWithValues, StringCommands.SetMany) { Joining = Joining.Ok },
+        new("msetnx", -3, Write | Grows | Spans, KeysWithValues, StringCommands.SetManyIfAbsent),
+        new("lcs", -3, Returns, TwoKeys, CommonSubsequence.Run),
     ];
 
     private static DataCommand[] Keys =>
     [
-        new("del", -2, Write | Overwrites, AllKeys, KeyCommands.Delete) { Joining = Joining.Sum },
-        new("unlink", -2, Write | Fast | Overwrites, AllKeys, KeyCommands.Delete) { Joining = Joining.Sum },
+        new("del", -2, Write, AllKeys, KeyCommands.Delete) { Joining = Joining.Sum },
+        new("unlink", -2, Write | Fast, AllKeys, KeyCommands.Delete) { Joining = Joining.Sum },
         new("exists", -2, Fast | Inspects, AllKeys, KeyCommands.Exists) { Joining = Joining.Sum },
         new("touch", -2, Fast | Touches, AllKeys, KeyCommands.Exists) { Joining = Joining.Sum },
         new("type", 2, Fast | Inspects, OneKey, KeyCommands.Type),
@@ -89,9 +89,9 @@ internal static partial class DataCommands
         new("expiretime", 2, Fast | Inspects, OneKey, static call => ExpiryCommands.Tell(call, isAbsolute: true, unitMs: 1000)),
         new("pexpiretime", 2, Fast | Inspects, OneKey, static call => ExpiryCommands.Tell(call, isAbsolute: true, unitMs: 1)),
         new("persist", 2, Write | Fast, OneKey, ExpiryCommands.Persist),
-        new("keys", 2, Returns, NoKeys, DatabaseCommands.Keys) { Level = FormatLevel.RedisDatabases },
-        new("dbsize", 1, Fast, NoKeys, DatabaseCommands.Count) { Level = FormatLevel.RedisDatabases },
-        new("flushdb", -1, Write, NoKeys, DatabaseCommands.Flush) { Level = FormatLevel.RedisDatabases },
+        new("keys", 2, Returns, NoKeys, DatabaseCommands.Keys),
+        new("dbsize", 1, Fast, NoKeys, DatabaseCommands.Count),
+        new("flushdb", -1, Write, NoKeys, DatabaseCommands.Flush),
     ];
 
     private static DataCommand[] Hashes =>
@@ -111,7 +111,7 @@ internal static partial class DataCommands
         new("hincrby", 4, Write | Grows | Fast, OneKey, HashCommands.Add),
         new("hincrbyfloat", 4, Write | Grows | Fast, OneKey, HashCommands.AddFraction),
         new("hscan", -3, Returns, OneKey, HashCommands.Scan) { MatchFrom = 3 },
-        new("hrandfield", -2, Returns, OneKey, HashCommands.Pick) { Level = FormatLevel.Collections },
+        new("hrandfield", -2, Returns, OneKey, HashCommands.Pick),
     ];
 
     private static DataCommand[] FieldRows =>
@@ -133,7 +133,10 @@ internal static partial class DataCommands
     /// <summary>Marks a command that writes only the key at this argument index, and reads its other keys.</summary>
     private static DataCommand StoresAt(int at, DataCommand row) => row with { FindDestination = _ => at };
 
-    // Puts commands into a category of Redis, and raises their format level to at least the given one.
-    private static IEnumerable<DataCommand> In(string group, DataCommand[] rows, int level = FormatLevel.RedisCommands) =>
-        rows.Select(row => row with { Group = group, Level = Math.Max(level, row.Level) });
+    // Puts commands into a category of Redis, and gives them the format level that they need.
+    private static IEnumerable<DataCommand> In(string group, IEnumerable<DataCommand> rows, int level = FormatLevel.Oldest) =>
+        rows.Select(row => row with { Group = group, Level = level });
+
+    private static IEnumerable<DataCommand> WorkingWithoutLog(DataCommand[] rows, string[] except) =>
+        rows.Select(row => row with { WorksWithoutLog = !except.Contains(row.Name) });
 }

@@ -34,7 +34,7 @@ internal sealed class DataRun
     /// <summary>See <see cref="NeedsMuch"/>.</summary>
     public const int MuchBytes = 64 << 10;
 
-    // Release 1.9.0 looks for "; nothing was written" in this text: keep it (PinnedPhraseTests).
+    // LimitRefusals looks for "; nothing was written" in this text: keep it (PinnedPhraseTests).
     private const string WorkLimitError =
         "ERR a command may handle 16 MiB of elements, pass a million, or look up 130000; nothing was written. Work on a part at a time";
 

@@ -31,7 +31,7 @@ internal interface IDataRecords
     CommandLimits Limits => new(DataRun.MaxSteps, DataRun.MaxBytes);
 
     /// <summary>The format level allows collections.</summary>
-    bool HasCollections => Level >= FormatLevel.Collections;
+    bool HasCollections => Level >= ReplayRule.Collections;
 
     /// <summary>Whether all records are in memory. Replicas differ in this, so no result may depend on it.</summary>
     bool IsInMemory => true;

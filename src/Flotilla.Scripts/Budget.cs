@@ -240,7 +240,7 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
     /// <summary>Describes the first limit that is exceeded; null if there is none. Also reports grown memory to the engine.</summary>
     private string? FindExceededLimit(long bytes, bool hasGrown, double turnMs)
     {
-        // Release 1.9.0 looks for "memory" or "ran longer" in these texts: keep it (PinnedPhraseTests).
+        // LimitRefusals looks for "memory" or "ran longer" in these texts: keep it (PinnedPhraseTests).
         if (bytes > engine.MemoryBytes)
         {
             return $"it allocated more than {engine.MemoryBytes >> 20} MiB of memory";

@@ -53,7 +53,7 @@ internal sealed partial class ScriptError(LuaValue value, int line) : LuaRuntime
 
         if (cause is OutOfMemoryException or (not LuaRuntimeException and { Message: "stack overflow" }))
         {
-            // Release 1.9.0 looks for "memory" in this text: keep it (PinnedPhraseTests).
+            // LimitRefusals looks for "memory" in this text: keep it (PinnedPhraseTests).
             return Budget.Current.Exceed(cause is OutOfMemoryException ? "the node has no memory for it" : Sandbox.TooDeep);
         }
 

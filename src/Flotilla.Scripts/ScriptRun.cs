@@ -28,7 +28,7 @@ public enum ScriptState
 public sealed class ScriptRun
 {
     /// <summary>What the error of a stopped script begins with. The reason follows.</summary>
-    /// <remarks>Release 1.9.0 looks for this whole text: keep it (PinnedPhraseTests).</remarks>
+    /// <remarks>Other nodes recognize a stopped script by this text: keep it (PinnedPhraseTests).</remarks>
     public const string Stopped = "ERR the script was stopped, and nothing was written: ";
 
     [ThreadStatic]

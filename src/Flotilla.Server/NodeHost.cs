@@ -189,6 +189,7 @@ public sealed class NodeHost : IAsyncDisposable
         await _listeners.ListenRedisAsync(cancellation);
         await EnterClusterAsync(_storage, rpc, log, cancellation);
         var genesis = _storage.ComputeGenesis();
+        await _storage.CheckConversionAsync(genesis, cancellation);
 
         // Open the RPC port before the data is loaded, because other nodes take a closed port for a dead node. They must wait for this
         // node instead: it may be the only one that can tell them that their disks were rolled back.

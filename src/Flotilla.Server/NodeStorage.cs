@@ -1,8 +1,12 @@
 using Flotilla.Node;
 using Flotilla.Node.Operations.Joining;
+using Flotilla.Node.Replicas.Memory;
+using Flotilla.Primitives;
+using Flotilla.Raft;
 using Flotilla.Shards;
 using Flotilla.Storage;
 using Flotilla.Storage.Identity;
+using Flotilla.Storage.Records;
 using Flotilla.Topology.Gossip;
 
 namespace Flotilla.Server;
@@ -43,7 +47,27 @@ internal sealed class NodeStorage(NodeOptions options) : IDisposable
         return genesis with { Members = [.. genesis.Members.Select(WithCurrentAddress)] };
     }
 
-    /// <summary>Reads the log and the records, and builds the node from them. Call <see cref="CheckRollback"/> first.</summary>
+    /// <summary>Refuses to go on with data of an old format level while the cluster still serves at such a level.</summary>
+    /// <param name="genesis">The result of <see cref="ComputeGenesis"/>.</param>
+    /// <param name="cancellation">Ends the check.</param>
+    /// <exception cref="NodeFailedException">A peer serves at an old level.</exception>
+    public async Task CheckConversionAsync(Genesis genesis, CancellationToken cancellation)
+    {
+        var identity = Directory.Identity;
+        if (identity.Level >= FormatLevel.Oldest)
+        {
+            return;
+        }
+
+        var gossiped = GossipedNodes(Directory).Select(static node => new ClusterMember(new NodeId(node.Node), node.Addresses.Rpc ?? ""));
+        var peers = gossiped.Concat(genesis.Members).Concat(identity.Known);
+        if (await ConversionCheck.RefusalAsync(options, identity, peers, cancellation) is { } refusal)
+        {
+            throw new NodeFailedException(refusal);
+        }
+    }
+
+    /// <summary>Reads the log and the records, and builds the node from them. Call the two checks first.</summary>
     /// <param name="genesis">The result of <see cref="ComputeGenesis"/>.</param>
     /// <param name="startup">Learns what is being read.</param>
     /// <param name="problems">Collects the problems of the node.</param>
@@ -58,12 +82,22 @@ internal sealed class NodeStorage(NodeOptions options) : IDisposable
         var wal = await OnOwnThreadAsync(() => directory.OpenLog(options.Wal));
         _wal = wal;
         startup.Activity = "loading its records";
-        var records = await OnOwnThreadAsync(directory.OpenRecords);
-        return await OnOwnThreadAsync(() => build(StateOf(directory.Identity)));
+        return await OnOwnThreadAsync(() =>
+        {
+            // From here on the files get formats that old releases can't read.
+            if (directory.Identity.Level < FormatLevel.Oldest)
+            {
+                directory.ReachLevel(FormatLevel.Oldest);
+            }
 
-        NodeState StateOf(NodeIdentity identity) => new(
+            var records = directory.OpenRecords();
+            directory.ImportSnapshots(wal, records, MemoryBudget.OfProcess.CheckpointBytes);
+            return build(StateOf(directory.Identity, records));
+        });
+
+        NodeState StateOf(NodeIdentity identity, RecordStores records) => new(
             genesis, identity.Genesis, identity.Known, identity.HasEntered, directory.Incarnation, directory.BootNumber,
-            wal, directory.OpenSnapshots(wal, records), directory.OpenCheckpoints(wal), () => disk.FreeBytes, directory.Topology,
+            wal, directory.OpenCheckpoints(wal), () => disk.FreeBytes, directory.Topology,
             identity.LateShards, directory.Host, identity.Retired, directory.Retire)
         {
             Rollback = _rollback!,
@@ -139,9 +173,10 @@ internal sealed class NodeStorage(NodeOptions options) : IDisposable
     }
 
     /// <summary>True if the cluster had other nodes at the last run. Then <c>--join</c> is the present address of one of them.</summary>
-    private static bool KnowsOthers(DataDirectory directory) =>
-        TableCodec.Decode(directory.Topology.Read(), directory.ClusterId, out _).Nodes
-            .Any(node => node.Record.Node != directory.NodeId.Value);
+    private static bool KnowsOthers(DataDirectory directory) => GossipedNodes(directory).Any(node => node.Node != directory.NodeId.Value);
+
+    private static IEnumerable<NodeRecord> GossipedNodes(DataDirectory directory) =>
+        TableCodec.Decode(directory.Topology.Read(), directory.ClusterId, out _).Nodes.Select(static node => node.Record);
 
     /// <summary>Runs a long read on a dedicated thread, so that the few threads of the pool stay free to answer health probes.</summary>
     private static async Task<T> OnOwnThreadAsync<T>(Func<T> read)

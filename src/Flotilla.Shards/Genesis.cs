@@ -89,7 +89,7 @@ public sealed record Genesis(ulong ClusterId, IReadOnlyList<ClusterMember> Membe
     /// The format level (the version of the log's format) with which logs begin. A cluster with the first version of the hash ring always
     /// begins at the first level. With a later ring, it begins at the requested level, but at least at the one that introduced such rings.
     /// </summary>
-    public static int LevelOf(int ring, int level) => ring == Ring.First ? FormatLevel.First : Math.Max(level, FormatLevel.Ring);
+    public static int LevelOf(int ring, int level) => ring == Ring.First ? FormatLevel.First : Math.Max(level, ReplayRule.Ring);
 
     /// <summary>The nonce of a token. Never 0.</summary>
     public static ulong NonceOf(string token)
@@ -155,7 +155,7 @@ public sealed record Genesis(ulong ClusterId, IReadOnlyList<ClusterMember> Membe
             hash.Add(Encoding.UTF8.GetBytes("ring=" + ring.ToString(CultureInfo.InvariantCulture)));
         }
 
-        if (level > FormatLevel.Ring)
+        if (level > ReplayRule.Ring)
         {
             // Nodes that began with different levels could write entries that the others can't read.
             hash.Add(Encoding.UTF8.GetBytes("level=" + level.ToString(CultureInfo.InvariantCulture)));

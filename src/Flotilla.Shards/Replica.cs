@@ -1,6 +1,5 @@
 using Flotilla.Data;
 using Flotilla.Data.Cache;
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
 using Flotilla.Registers;
@@ -135,7 +134,7 @@ public sealed class Replica
     /// <summary>The modes quorum and async, and switches of the mode.</summary>
     public ReplicaRegisters Registers { get; }
 
-    /// <summary>Checkpoints and snapshots.</summary>
+    /// <summary>Checkpoints and snapshot streams.</summary>
     public ReplicaSaves Saves { get; }
 
     /// <summary>Snapshots of the state for backups.</summary>
@@ -166,7 +165,7 @@ public sealed class Replica
     public long ExpiringKeys => Machine.ExpiringKeys;
 
     /// <summary>The count of the <see cref="Records"/> that belong to Redis databases.</summary>
-    public RecordCount InDatabases => Machine.Level < FormatLevel.RedisDatabases ? default : Machine.Store.Counts.Databases.Total;
+    public RecordCount InDatabases => Machine.Store.Counts.Databases.Total;
 
     /// <summary>The cache in front of the records on disk; null if all are in memory. Installing a snapshot replaces it.</summary>
     public CachedStore? Cache => Machine.Store.Cache?.Store;
@@ -184,6 +183,9 @@ public sealed class Replica
     /// because the last entries before the recovery may never have been committed (rule 7 of <see cref="Renewal"/>).
     /// </summary>
     public bool AwaitsRecovery => _context.AwaitsRecovery;
+
+    /// <inheritdoc cref="ReplicaContext.IsConverting"/>
+    public bool IsConverting => _context.IsConverting;
 
     /// <summary>The prepared writes and commit decisions of transactions, as applied here. Only for the replica's thread.</summary>
     public TransactionTable Transactions => Machine.Transactions;
@@ -229,17 +231,18 @@ public sealed class Replica
     public Instant NextDeadline => IsBehind || _cache.EvictsMore || Registers.IsDue
         ? _context.Now
         : Instant.Earliest(
-            Raft.NextDeadline, Admission.NextDeadline, Moves.NextDeadline, Registers.NextDeadline, Saves.NextDeadline,
-            _timeEntries.NextDeadline, _cache.NextDeadline, _committed.RetryAt, Quotas.NextDeadline, Clocks.NextDeadline);
+            Raft.NextDeadline, Admission.NextDeadline, Registers.NextDeadline, Saves.NextDeadline, _cache.NextDeadline, _committed.RetryAt,
+            Clocks.NextDeadline, IsConverting ? Instant.Never : NextDeadlineOfOwnEntries);
 
     /// <summary>This replica's place among those that are behind, lowest first; 0 for none. Only for <see cref="ApplyTurns"/>.</summary>
     internal long Turn { get; set; }
 
+    private Instant NextDeadlineOfOwnEntries => Instant.Earliest(Moves.NextDeadline, _timeEntries.NextDeadline, Quotas.NextDeadline);
+
     private StateMachine Machine => _context.Machine;
 
     /// <summary>The shard's Redis databases that have records: the numbered ones and the largest others, 64 at most.</summary>
-    public IReadOnlyList<DatabaseSize> Databases() =>
-        Machine.Level < FormatLevel.RedisDatabases ? [] : Machine.Store.Counts.Databases.Shown(Ownership.Slots.Slots);
+    public IReadOnlyList<DatabaseSize> Databases() => Machine.Store.Counts.Databases.Shown(Ownership.Slots.Slots);
 
     /// <inheritdoc cref="OverdueTransactions.Find"/>
     public (Part[] Parts, Decision[] Decisions) Overdue(Instant now) => _overdue.Find(now);
@@ -261,7 +264,7 @@ public sealed class Replica
     /// <summary>Receives a message of this group.</summary>
     public void Receive(NodeId from, Incarnation incarnation, Message message, ClockReading clock)
     {
-        if (message is InstallSnapshot { Snapshot.IsStream: true } chunk && Crc32C.Compute(0, chunk.Data.Span) != chunk.Crc)
+        if (message is InstallSnapshot chunk && Crc32C.Compute(0, chunk.Data.Span) != chunk.Crc)
         {
             return; // A damaged chunk counts as lost, so the leader repeats it.
         }
@@ -327,16 +330,16 @@ public sealed class Replica
 
     /// <summary>See <see cref="Raft.Raft.AddMember"/>.</summary>
     public ChangeOutcome AddMember(NodeId id, Incarnation incarnation, string address, ClockReading clock) =>
-        Registers.WishIfHeld(Raft.AddMember(id, incarnation, address, clock.Now));
+        ChangeMembers(raft => raft.AddMember(id, incarnation, address, clock.Now));
 
     /// <summary>See <see cref="Raft.Raft.RemoveMember"/>.</summary>
-    public ChangeOutcome RemoveMember(NodeId id, ClockReading clock) => Registers.WishIfHeld(Raft.RemoveMember(id, clock.Now));
+    public ChangeOutcome RemoveMember(NodeId id, ClockReading clock) => ChangeMembers(raft => raft.RemoveMember(id, clock.Now));
 
     /// <summary>Makes another change of the members, such as <see cref="Raft.Raft.BeginCopy"/>. Repeat it while it is held back.</summary>
     public ChangeOutcome ChangeMembers(Func<Raft.Raft, ChangeOutcome> change)
     {
         ArgumentNullException.ThrowIfNull(change);
-        return Registers.WishIfHeld(change(Raft));
+        return IsConverting ? ChangeOutcome.NotReady : Registers.WishIfHeld(change(Raft));
     }
 
     /// <summary>Whether this removed replica may hold writes that the leader of a term lacks, in its log or in its registers.</summary>
@@ -374,7 +377,11 @@ public sealed class Replica
         Clocks.Follow(clock);
 
         // Do all that depends on the newly applied state.
-        ProposeOwnEntries(clock);
+        if (IsConverting ? Convert(clock) : ProposeOwnEntries(clock))
+        {
+            CarryOut(Raft.TakeEffects());
+        }
+
         Registers.TakeEffects(clock);
         Raft.StateBytes = Records.Bytes;
         Saves.Save();
@@ -383,8 +390,17 @@ public sealed class Replica
         return _context.TakeOutput();
     }
 
-    // The entries that a leader proposes by itself.
-    private void ProposeOwnEntries(ClockReading clock)
+    // Raises a log of an old format level, and proposes nothing else. A register epoch must end first. True if it has proposed an entry.
+    private bool Convert(ClockReading clock)
+    {
+        Raft.StaysAwake = true;
+        Registers.Driver.WishForLog();
+        var hasProposed = Registers.Drive(clock);
+        return Raft.Convert(clock.Now) == ChangeOutcome.Accepted || hasProposed;
+    }
+
+    // The entries that a leader proposes by itself. True if it has proposed one.
+    private bool ProposeOwnEntries(ClockReading clock)
     {
         _inSync.KeepInSync();
         var hasProposed = Registers.Drive(clock);
@@ -395,10 +411,7 @@ public sealed class Replica
         hasProposed |= _timeEntries.Drive(clock);
         hasProposed |= Quotas.Drive(clock);
         hasProposed |= Moves.Drive(Saves.HoldsWrites || Raft.StreamSender.HoldsWrites, clock);
-        if (hasProposed)
-        {
-            CarryOut(Raft.TakeEffects());
-        }
+        return hasProposed;
     }
 
     private BusyCause? CauseToHoldWrites()

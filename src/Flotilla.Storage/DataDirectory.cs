@@ -33,8 +33,8 @@ public sealed record DataDirectoryOptions
 }
 
 /// <summary>
-/// A node's data directory, locked for this process. It holds the node's identity, its write-ahead log, its records and its snapshots,
-/// and this class opens each of them.
+/// A node's data directory, locked for this process. It holds the node's identity, its write-ahead log, its records and the
+/// checkpoints of its registers, and this class opens each of them.
 /// <para>The <i>incarnation</i> is a random id that tells this directory from any other directory of the same node. The <i>boot
 /// number</i> counts the starts: opening the directory durably increments it. The <i>genesis</i> is the configuration with which the
 /// cluster first started. A <i>format level</i> is a version of the data formats.</para>
@@ -108,9 +108,6 @@ public sealed class DataDirectory : IDisposable
     /// <summary>The files that detect whether this node or a peer was restored from an old copy of its directory.</summary>
     public RollbackFiles Rollback => new(_disk, Incarnation);
 
-    // After a rollback, an earlier release would expand compressed files again, and could fill the disk.
-    private bool CompressesRecords => Identity.Level >= FormatLevel.CompressedRecords;
-
     /// <summary>The folder to which this start has moved the data of a rolled-back directory; null if it was not rolled back.</summary>
     public string? MovedAside { get; private init; }
 
@@ -124,7 +121,7 @@ public sealed class DataDirectory : IDisposable
     /// <summary>The size of the directory's file system.</summary>
     public long TotalBytes => _disk.TotalBytes;
 
-    /// <summary>The folder of the snapshots.</summary>
+    /// <summary>The folder of the register checkpoints, and of the snapshot files of old format levels.</summary>
     public IDisk SnapshotDisk { get; }
 
     /// <summary>Locks and opens a data directory, or creates it.</summary>
@@ -196,6 +193,12 @@ public sealed class DataDirectory : IDisposable
             throw;
         }
 
+        // The last run may have stopped before these groups were fully removed. This becomes durable with the next write.
+        foreach (var group in wal.Groups.Where(Identity.Doomed.Contains).ToArray())
+        {
+            wal.Forget(group);
+        }
+
         return wal;
     }
 
@@ -205,7 +208,7 @@ public sealed class DataDirectory : IDisposable
     {
         var folder = _disk.Folder(RecordFolder);
         _disk.SyncDirectory();
-        _records = folder.OpenRecords(CompressesRecords);
+        _records = folder.OpenRecords();
         var stores = new RecordStores(_records, Incarnation);
 
         // These groups were deleted or retired, but the last run may have stopped before it had erased their data.
@@ -218,48 +221,44 @@ public sealed class DataDirectory : IDisposable
     }
 
     /// <summary>
-    /// Opens the snapshot files. Deletes obsolete snapshots, and removes deleted replicas from the snapshots and from the log.
+    /// Turns the snapshot files of an old format level into checkpoints. Call it after <see cref="ReachLevel"/> has shut out the releases
+    /// that need these files.
     /// </summary>
+    /// <param name="wal">The log.</param>
+    /// <param name="records">The records.</param>
+    /// <param name="memoryBytes">About how many bytes of records may wait in memory.</param>
     /// <exception cref="SnapshotCorruptException">A snapshot is damaged.</exception>
+    /// <exception cref="SnapshotMissingException">There is a gap between a snapshot and the log.</exception>
     /// <exception cref="SnapshotFormatException">A snapshot has a format version that this program does not know.</exception>
-    public SnapshotStore OpenSnapshots(Wal wal, RecordStores records)
+    public void ImportSnapshots(Wal wal, RecordStores records, long memoryBytes)
     {
         ArgumentNullException.ThrowIfNull(records);
         ArgumentNullException.ThrowIfNull(wal);
-        var groupsToErase = Identity.Doomed;
-        var snapshots = SnapshotStore.Open(
-            SnapshotDisk,
-            new SnapshotOptions { Retired = groupsToErase, CheckpointOf = group => records.StateOf(group)?.Index ?? default });
-        foreach (var group in wal.Groups.ToArray())
+        var snapshots = SnapshotCatalog.KeepNewest(
+            SnapshotDisk, snapshot => Identity.Doomed.Contains(snapshot.Group) || snapshot.Index <= records.StateOf(snapshot.Group)?.Index);
+        if (snapshots.Count == 0)
         {
-            if (groupsToErase.Contains(group))
-            {
-                wal.Forget(group); // The last run stopped before the group was fully removed. This becomes durable with the next write.
-            }
-            else if (Identity.Level < FormatLevel.RecordsOnDisk && records.StateOf(group) is null)
-            {
-                // Older formats keep a replica's state only in its snapshot. This throws if a snapshot that the log needs is missing.
-                _ = snapshots.Recover(group, wal.Recovered(group));
-            }
+            return;
         }
 
-        foreach (var group in snapshots.Groups)
+        foreach (var snapshot in snapshots)
         {
-            snapshots.Retire(group); // Deletes all of the group's snapshots except the newest.
+            SnapshotFit.Check(SnapshotDisk, snapshot.Group, snapshot, wal.Recovered(snapshot.Group).Base);
         }
 
-        // The remaining snapshots will be imported. First free the disk space that the imports of earlier starts still occupy.
-        if (snapshots.Groups.Any(group => snapshots.Latest(group) is not null))
+        // First free the disk space that the imports of earlier starts still occupy.
+        records.Reclaim();
+        var commitBytes = memoryBytes / Machine.Current.ProcessorCount;
+        _ = Machine.Current.Map(snapshots, snapshot =>
         {
-            records.Reclaim();
-        }
-
-        return snapshots;
+            SnapshotImport.Run(SnapshotDisk, snapshot, records, commitBytes);
+            return snapshot;
+        });
     }
 
     /// <summary>
-    /// Opens the register checkpoints, which hold the writes of the modes <c>quorum</c> and <c>async</c> and are stored beside the
-    /// snapshots. Checks that they fit the log (<see cref="CheckpointStore.Recover"/>), and deletes those of deleted replicas.
+    /// Opens the register checkpoints, which hold the writes of the modes <c>quorum</c> and <c>async</c>. Checks that they fit the
+    /// log (<see cref="CheckpointStore.Recover"/>), and deletes those of deleted replicas.
     /// </summary>
     /// <exception cref="CheckpointMissingException">A checkpoint is missing.</exception>
     /// <exception cref="CheckpointCorruptException">A checkpoint is damaged.</exception>
@@ -294,8 +293,7 @@ public sealed class DataDirectory : IDisposable
 
     /// <summary>Durably stores the bootstrap id of an upgraded cluster. For one thread at a time, like <see cref="Host"/>.</summary>
     /// <exception cref="IOException">It is unknown whether the disk has the change.</exception>
-    public void AssignBootstrapId(ulong id) =>
-        SaveIdentity(Identity with { AssignedBootstrapId = id, Level = Math.Max(Identity.Level, FormatLevel.BootstrapIds) });
+    public void AssignBootstrapId(ulong id) => SaveIdentity(Identity with { AssignedBootstrapId = id });
 
     private void StoreCluster(ulong clusterId, GenesisFlags genesis, IReadOnlyList<ClusterMember> known, bool hasEntered)
     {
@@ -313,7 +311,7 @@ public sealed class DataDirectory : IDisposable
             Genesis = genesis with { Members = [.. genesis.Members.OrderBy(static m => m.Node)] },
             Known = known,
             HasEntered = hasEntered,
-            Level = genesis.Level,
+            Level = Math.Max(genesis.Level, FormatLevel.Oldest),
         });
     }
 
@@ -347,7 +345,7 @@ public sealed class DataDirectory : IDisposable
 
     /// <summary>
     /// Durably stores that a removed replica is being deleted, or has been. Must return before its data is deleted. For one thread at a
-    /// time. This raises the format level, because earlier releases would create the replica again without its term and vote.
+    /// time.
     /// </summary>
     /// <exception cref="IOException">It is unknown whether the disk has the change.</exception>
     public void Delete(DeletedReplica replica)
@@ -357,7 +355,6 @@ public sealed class DataDirectory : IDisposable
         {
             Deleted = [.. Identity.Deleted.Where(deleted => deleted.Group != replica.Group), replica],
             LateShards = [.. Identity.LateShards.Where(late => late.Group != replica.Group)],
-            Level = Math.Max(Identity.Level, FormatLevel.Placement),
         });
     }
 
@@ -470,6 +467,5 @@ public sealed class DataDirectory : IDisposable
     {
         IdentityFile.Write(_disk, identity);
         Identity = identity;
-        _records?.Compresses = CompressesRecords;
     }
 }

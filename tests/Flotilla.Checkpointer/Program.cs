@@ -28,7 +28,7 @@ static RocksDisk? TryOpen(string folder)
 {
     try
     {
-        return new RocksDisk(folder, cacheBytes: 1 << 20, compresses: true);
+        return new RocksDisk(folder, cacheBytes: 1 << 20);
     }
     catch (IOException e)
     {

@@ -142,16 +142,6 @@ public sealed class Auto_batches : ClientTest
     }
 
     [Fact]
-    public async Task At_a_node_that_knows_no_batches_each_call_goes_by_itself()
-    {
-        await using var server = await NodeProxy.StartAsync(Clock);
-        server.HasBatches = false;
-        using var client = Batching(server);
-        var sums = await Task.WhenAll(Enumerable.Range(0, 20).Select(_ => client.IncrementAsync(Bytes("n"), cancel: Token).AsTask()));
-        Assert.Equal(Enumerable.Range(1, 20).Select(static n => (long)n), sums.Select(static sum => sum.Value).Order());
-    }
-
-    [Fact]
     public async Task A_write_in_doubt_without_keys_ends_at_once_as_unknown()
     {
         await using var server = await NodeProxy.StartAsync(Clock);

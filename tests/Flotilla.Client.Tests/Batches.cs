@@ -212,35 +212,5 @@ public sealed class Batches : ClientTest
             (CallOutcome.VersionMismatch, 0, version, 1), (failed.Outcome, failed.Results.Count, failed.Version, failed.Error!.Command));
     }
 
-    [Theory]
-    [InlineData(true)]
-    [InlineData(false)]
-    public async Task At_a_node_that_knows_no_batches_each_command_goes_by_itself(bool exactlyOnce)
-    {
-        await using var server = await NodeProxy.StartAsync(Clock);
-        server.HasBatches = false;
-        server.Set("d", "x"u8.ToArray());
-        using var client = Make(server, o => o with { ExactlyOnce = exactlyOnce });
-        var results = await client.BatchAsync(
-            [
-                Put("a", "1"),
-                BatchCommand.Get(Bytes("a")),
-                Put("a", "2"),
-                BatchCommand.Increment(Bytes("n"), 5),
-                BatchCommand.Increment(Bytes("n"), -7),
-                BatchCommand.Delete(Bytes("d"), ifVersion: "1.0.999.0"),
-                BatchCommand.Get(Bytes("none")),
-            ],
-            cancel: Token);
-        Assert.Equal(
-            "Ok: Ok:1 Ok: Ok:5 Ok:-2 VersionMismatch: NotFound:",
-            string.Join(' ', results.Select(static r => $"{r.Outcome}:{Encoding.ASCII.GetString(r.Value.Span)}")));
-        Assert.Equal(("2", "x"), (server.Get("a"), server.Get("d")));
-
-        var whole = await client.AtomicAsync([Put("a", "3")], Token);
-        Assert.Equal((CallOutcome.Failed, "2"), (whole.Outcome, server.Get("a")));
-        Assert.Contains("has no batches", whole.Error!.Message, StringComparison.Ordinal);
-    }
-
     private static BatchCommand Put(string key, string value) => BatchCommand.Put(Bytes(key), Bytes(value));
 }

@@ -3,20 +3,14 @@ using Flotilla.Cluster.Tests.Harness;
 namespace Flotilla.Cluster.Tests;
 
 /// <summary>
-/// Upgrades a cluster of an earlier release one node at a time under load, and downgrades it again, as docs/operate/upgrade.md describes.
-/// <c>scripts/upgrade.sh</c> takes any commit.
+/// Upgrades a cluster of the last release one node at a time under load, and downgrades it again, as docs/operate/upgrade.md describes.
+/// <c>scripts/upgrade.sh</c> also takes a later commit.
 /// </summary>
 [Slow]
 public sealed class UpgradeTests(ITestOutputHelper output)
 {
     /// <summary><c>tests/suites.tsv</c> names it too, so that it is built before the suites.</summary>
     private const string LastRelease = "56e217ec";
-
-    /// <summary>From this release on, the load has scripts, collections and transactions, and nodes are also killed.</summary>
-    private const string FirstWithScripts = "97d4b0d4";
-
-    /// <summary>The last release whose leaders send a new replica a snapshot file, and not a stream.</summary>
-    private const string LastWithSnapshotFiles = "97d4b0d4";
 
     private static readonly string? From = Environment.GetEnvironmentVariable("FLOTILLA_UPGRADE_FROM");
 
@@ -30,27 +24,22 @@ public sealed class UpgradeTests(ITestOutputHelper output)
     [Trait("Hazard", "70")]
     public async Task An_earlier_release_is_upgraded_one_node_at_a_time_and_back_without_a_client_error()
     {
-        var earlier = Build(From ?? LastRelease);
-        string[] isLater = ["-C", WorkTree.Root, "merge-base", "--is-ancestor", FirstWithScripts, From ?? LastRelease];
-        var hasScripts = Shell.Run("git", isLater).ExitCode == 0;
-
-        // The releases with scripts also keep records on disk, so their data may exceed the cache.
-        var exceedsCache = hasScripts && From is not null;
+        var earlier = Releases.Build(From ?? LastRelease);
+        var exceedsCache = From is not null;
         await using var cluster = new TestCluster(3, exceedsCache ? ["--memory", BulkRecords.SmallMemory] : []);
         foreach (var node in cluster.Nodes)
         {
             node.Program = earlier;
         }
 
-        var ports = hasScripts ? RedisPorts.GiveTo(cluster) : null;
+        var ports = RedisPorts.GiveTo(cluster);
         await cluster.StartAsync();
         _bulk = exceedsCache ? new BulkRecords(cluster.Options) : null;
         await CheckAndOverwriteBulkAsync();
-        await using var collections =
-            ports is null ? null : new CollectionLoad(ports, Pause, node => cluster.Nodes[node].Program == earlier);
+        await using var collections = new CollectionLoad(ports, Pause, node => cluster.Nodes[node].Program == earlier);
         _collections = collections;
         var options = cluster.Options;
-        if (From is not null && collections is not null)
+        if (From is not null)
         {
             // All nodes will be down at once, and by default a client does not wait for a cluster that does not run.
             options = options with { RefusedPatience = options.Timeout };
@@ -72,11 +61,8 @@ public sealed class UpgradeTests(ITestOutputHelper output)
         }
 
         output.WriteLine(await load.FinishAsync());
-        if (collections is not null)
-        {
-            output.WriteLine(await collections.FinishAsync());
-            await cluster.ConvergedAsync();
-        }
+        output.WriteLine(await collections.FinishAsync());
+        await cluster.ConvergedAsync();
     }
 
     [Fact(SkipType = typeof(Soak), SkipUnless = nameof(Soak.IsOn), Skip = Soak.Why)]
@@ -84,7 +70,7 @@ public sealed class UpgradeTests(ITestOutputHelper output)
     public async Task A_move_and_a_new_replica_that_an_earlier_release_has_begun_arrive_after_the_upgrade()
     {
         const int Records = 300_000;
-        var earlier = Build(LastWithSnapshotFiles);
+        var earlier = Releases.Build(LastRelease);
         await using var cluster = new TestCluster(3, "--shards", "1");
         cluster.Nodes.ToList().ForEach(node => node.Program = earlier);
         await cluster.StartAsync();
@@ -99,7 +85,7 @@ public sealed class UpgradeTests(ITestOutputHelper output)
         var joining = cluster.Join(cluster.Nodes[0], earlier);
         await Eventually.IsTrueAsync(async () => await joining.StatusAsync() is not null, "the new node runs");
         _ = cluster.Flotilla("add-node", joining.Id, $"{joining.Rpc}", "--shard", "1", "--wait", "1s");
-        await BothAreUnderWayAsync(cluster, joining);
+        await BothAreUnderWayAsync(cluster);
         joining.Pause();
         foreach (var node in cluster.Nodes)
         {
@@ -110,9 +96,9 @@ public sealed class UpgradeTests(ITestOutputHelper output)
         joining.Program = Shell.Cli;
         cluster.StartJoining(joining, cluster.Nodes[0]);
         await Eventually.IsTrueAsync(async () => await joining.StatusAsync() is not null, "the new node runs again");
-        await BothAreUnderWayAsync(cluster, joining);
+        await BothAreUnderWayAsync(cluster);
         Succeed(cluster, "upgrade", "finish");
-        Succeed(cluster, "transfer-leader", "1"); // The next leader sends a stream instead of the file.
+        Succeed(cluster, "transfer-leader", "1");
         Succeed(cluster, "add-node", joining.Id, $"{joining.Rpc}", "--shard", "1", "--wait", "10m");
         output.WriteLine(await load.FinishAsync());
         Succeed(cluster, "ring", "upgrade", "--yes", "--wait", "10m");
@@ -121,18 +107,9 @@ public sealed class UpgradeTests(ITestOutputHelper output)
         Assert.True(lines.SequenceEqual(found, StringComparer.Ordinal), $"{found.Length} records were found");
     }
 
-    private static string Build(string commit)
-    {
-        Needs.Commit(commit);
-        var built = Shell.Run($"{WorkTree.Root}/scripts/shared/build-release.sh", [commit], Timeout.InfiniteTimeSpan);
-        Assert.True(built.ExitCode == 0, built.Error);
-        return built.Output.Trim();
-    }
-
-    private static Task BothAreUnderWayAsync(TestCluster cluster, TestNode joining) => Eventually.IsTrueAsync(
-        async () => Directory.EnumerateFiles($"{cluster.DataDir(joining)}/snapshots", "*.part").Any()
-            && (await cluster.ConfigAsync()).Shards.Any(static shard => shard.Moves is not null),
-        "slots move, and the new node receives a snapshot file");
+    private static Task BothAreUnderWayAsync(TestCluster cluster) => Eventually.IsTrueAsync(
+        async () => (await cluster.ConfigAsync()).Shards.Any(static shard => shard.Moves is not null && shard.Learners.Count > 0),
+        "slots move, and the new node is a learner");
 
     private void Succeed(TestCluster cluster, params string[] command)
     {
@@ -144,11 +121,7 @@ public sealed class UpgradeTests(ITestOutputHelper output)
 
     private async Task GoTheWholeWayAsync(TestCluster cluster, string earlier, KeyedLoad load)
     {
-        if (_collections is not null)
-        {
-            await ReplayEachOthersLogsAsync(cluster, earlier, load);
-        }
-
+        await ReplayEachOthersLogsAsync(cluster, earlier, load);
         foreach (var program in new[] { Shell.Cli, earlier, Shell.Cli })
         {
             foreach (var node in cluster.Nodes)

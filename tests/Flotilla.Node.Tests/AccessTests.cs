@@ -199,19 +199,6 @@ public sealed class AccessTests
             1, () => cluster.Running.All(i => cluster[i].Access.State.Pages.Versions is [0, 1, 1, 1, 1, 1]), "all are in the other log");
     }
 
-    [SimulatedFact(Seeds = "1")]
-    [Trait("Hazard", "70")]
-    public async Task Before_an_upgrade_is_finished_there_are_no_users()
-    {
-        var cluster = await SimulatedCluster.StartAsync(3, shards: 1, change: static options => options with { Ring = Ring.First });
-        var early = await cluster[0].Access.ReplaceAsync(0, Bytes("v1"), Timeout);
-        Assert.Equal(ChangeCode.NeedsUpgrade, early.Code);
-        Assert.Contains("flotilla upgrade finish", early.Detail, StringComparison.Ordinal);
-        await IsConfirmedAsync(cluster);
-        Assert.Equal(ChangeCode.Done, (await cluster[1].Changes.FinishUpgradeAsync(Timeout)).Code);
-        Assert.Equal(ChangeCode.Done, (await cluster[2].Access.ReplaceAsync(0, Bytes("v1"), Timeout)).Code);
-    }
-
     [SimulatedTheory(Seeds = "1"), InlineData(true), InlineData(false)]
     public async Task A_router_drops_a_change_that_a_recovery_has_lost(bool hearsOnlyOfNextChange)
     {

@@ -174,7 +174,10 @@ public sealed class AdoptionTests
     private static JoinAnswer Reported(string node, int shards)
     {
         Shards.ClusterMember[] members = [new(new NodeId(node), "h:1")];
-        return new JoinAnswer(Shards.Genesis.Compute(members, shards, 3).ClusterId, members, shards, 3, 0, members);
+        return new JoinAnswer(Shards.Genesis.Compute(members, shards, 3).ClusterId, members, shards, 3, 0, members)
+        {
+            Level = Primitives.FormatLevel.Newest,
+        };
     }
 
     private static AdoptRequest Request(string node, JoinAnswer cluster, uint version = Wire.Peers.PeerFrame.ProtocolVersion) =>

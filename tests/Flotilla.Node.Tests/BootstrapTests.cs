@@ -1,7 +1,6 @@
 using System.Net;
 using Flotilla.Node.Tests.Clusters;
 using Flotilla.Node.Tests.Fleets;
-using Flotilla.Primitives;
 
 namespace Flotilla.Node.Tests;
 
@@ -94,21 +93,6 @@ public sealed class BootstrapTests
         await forbidding.Quietly();
         cluster[2].Options = cluster[2].Options with { BootstrapAfter = TimeSpan.Zero };
         await Task.WhenAll(others, cluster[2].StartAsync()).TakesAtMost(0.1);
-    }
-
-    [SimulatedFact(Seeds = "1")]
-    public async Task First_nodes_that_have_joined_a_new_cluster_of_an_earlier_release_name_the_cause_and_the_remedy()
-    {
-        var cluster = SimulatedCluster.Make(3, shards: 1);
-        cluster.Change(0, static options => options with { Level = FormatLevel.BootstrapIds - 1 });
-        await cluster.InTurnAsync(static node => node.StartAsync());
-        await Claim.PassAsync(2);
-        Assert.Contains("start them with the same release", (await cluster[1].HttpGetAsync("/readyz")).Text, StringComparison.Ordinal);
-
-        await cluster.InTurnAsync(static node => node.LoseDiskAsync());
-        cluster[0].Options = cluster[0].Options with { Level = FormatLevel.Newest };
-        await cluster.StartAllAsync();
-        await cluster[1].Gateway.WriteAsync("k", "v");
     }
 
     [SimulatedFact(Seeds = "1"), Slow]

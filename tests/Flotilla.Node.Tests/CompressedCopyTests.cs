@@ -58,12 +58,10 @@ public sealed class CompressedCopyTests
         await Claim.WithinAsync(15, () => cluster.Log.Count(Installed) == 1, "it catches up once there is space");
     }
 
-    [SimulatedTheory(Seeds = "1"), InlineData(FormatLevel.Newest), InlineData(FormatLevel.CompressedRecords - 1)]
+    [SimulatedTheory(Seeds = "1"), InlineData(FormatLevel.Newest), InlineData(FormatLevel.Oldest - 1)]
     public async Task A_new_node_gets_its_replicas_whatever_release_began_the_cluster(int firstLevel)
     {
         var cluster = await StartAsync(nodes: 1, shards: 1, firstLevel);
-        await cluster[0].Changes.FinishUpgradeAsync(Timeout).IsDoneAsync();
-        await Claim.WithinAsync(5, () => cluster[0].Host.Records!.Compresses, "new files are compressed");
         await WriteAsync(cluster[0], static _ => Repetitive);
         var added = cluster[cluster.Add(contact: 0)];
         Prepare(added);

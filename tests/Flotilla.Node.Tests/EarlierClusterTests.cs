@@ -35,7 +35,7 @@ public sealed class EarlierClusterTests
     /// <summary>Begins a cluster as an earlier release does, and wipes n3. Later starts of its nodes use this release.</summary>
     private static async Task<(SimulatedCluster Cluster, ulong Id)> WipeInOlderAsync(int ring)
     {
-        var cluster = await SimulatedCluster.StartAsync(3, change: options => options with { Ring = ring, Level = FormatLevel.Ring });
+        var cluster = await SimulatedCluster.StartAsync(3, change: options => options with { Ring = ring, Level = ReplayRule.Ring });
         await cluster[0].Gateway.WriteAsync("k", "v");
         foreach (var node in cluster.Running)
         {

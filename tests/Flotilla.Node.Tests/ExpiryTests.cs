@@ -1,7 +1,6 @@
 using System.Text.Json.Nodes;
 using Flotilla.Contracts.Protos;
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Primitives;
 using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
@@ -78,11 +77,9 @@ public sealed class ExpiryTests
     }
 
     [SimulatedFact(Seeds = "1")]
-    public async Task What_depends_on_an_expiry_needs_the_newest_format_and_a_log()
+    public async Task What_depends_on_an_expiry_needs_a_log()
     {
-        var cluster = await SimulatedCluster.StartAsync(3, shards: 1, change: static o => o with { Level = FormatLevel.Expiries - 1 });
-        await AllAnswerAsync(ResultCode.NeedsUpgrade);
-        await cluster[0].Changes.FinishUpgradeAsync(TimeSpan.FromSeconds(10));
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
         await AllAnswerAsync(ResultCode.Ok);
         foreach (var mode in new[] { ShardMode.Quorum, ShardMode.Async })
         {

@@ -1,5 +1,6 @@
 using Flotilla.Node.Tests.Clusters;
 using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
 using Flotilla.Topology;
 using Flotilla.Wire.Peers;
 
@@ -60,12 +61,14 @@ public sealed class ForwardingTests
     [SimulatedFact, Trait("Hazard", "70")]
     public async Task What_an_earlier_release_cannot_read_is_refused_and_not_sent_to_it()
     {
-        var cluster = SimulatedCluster.Make(3, shards: 1, change: static options => options with { Ring = Ring.First });
+        var cluster = SimulatedCluster.Make(3, shards: 1, change: Steps.WithoutBootstrapId);
         await cluster[0].StartAsync();
-        await using var leader = await FakePeer.StartAsync(cluster[1].Options, Release.BeforeLevels);
+        await using var leader = await FakePeer.StartAsync(cluster[1].Options, Steps.PreviousRelease);
         leader.Tell(term: 5, SimulatedCluster.Id(1));
         var options = new CallOptions(true, false, TimeoutMs: 60_000);
-        var answer = await cluster[0].Gateway.ExecuteAsync(Command.Atomic([Command.Delete("k"u8.ToArray())]), options);
+        ReadOnlyMemory<byte>[] newCommand = [.. "HPERSIST k FIELDS 1 f".Split(' ').Select(GatewayText.Bytes)];
+        var batch = RedisBatch.Of([newCommand], [], new BatchHead(BatchForm.Transaction, default));
+        var answer = await cluster[0].Gateway.ExecuteAsync(batch, options);
         Assert.Equal(ResultCode.NeedsUpgrade, answer.Result.Code);
         await Claim.ThroughoutAsync(1, () => TakeWrite(leader) is null, "no write follows");
     }

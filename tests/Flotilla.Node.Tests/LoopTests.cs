@@ -90,7 +90,6 @@ public sealed class LoopTests
     public async Task Redis_connections_that_move_between_loops_keep_their_pipelines_transactions_and_blocking_commands()
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 4, change: static options => options with { Loops = 2 });
-        await Claim.WithinAsync(2, () => cluster[0].Gateway.Status.HasRedisDatabases, "the cluster has databases");
         using var worker = await cluster.RedisToAsync(0);
         using var producer = await cluster.RedisToAsync(0);
 

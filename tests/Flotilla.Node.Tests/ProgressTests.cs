@@ -2,7 +2,6 @@ using System.Net;
 using Flotilla.Contracts.Http;
 using Flotilla.Machines.Disk;
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Requests;
 using Flotilla.Testing;
@@ -88,19 +87,6 @@ public sealed class ProgressTests
         await IsStalledAsync(away, 5, "importing a snapshot of shard 1 fails: a disk quota is used up");
         Heal(away);
         await RecoversAsync(away);
-    }
-
-    [SimulatedFact(Seeds = "1"), Slow]
-    public async Task A_leader_that_cannot_write_a_snapshot_leaves_that_to_another()
-    {
-        var cluster = await StartAsync(3, FormatLevel.Streams - 1);
-        var (leader, away, other) = cluster.Roles();
-        FailWrites(leader, "snapshots/", TooManyOpenFiles);
-        await LeaveBehindAsync(leader, away);
-        await away.StartAsync();
-        await IsStalledAsync(leader, 12, "writing a snapshot of shard 1 fails");
-        await Claim.WithinAsync(2, () => away.Applied().SequenceEqual(other.Applied()), "the follower catches up");
-        await RecoversAsync(leader, seconds: 16);
     }
 
     [SimulatedTheory(Seeds = "1"), InlineData(ShardMode.Quorum), InlineData(ShardMode.Async)]
@@ -203,11 +189,10 @@ public sealed class ProgressTests
     }
 
     /// <summary>Small nodes, whose records are only on the disk.</summary>
-    private static async Task<SimulatedCluster> StartAsync(int nodes, int level = FormatLevel.Newest)
+    private static async Task<SimulatedCluster> StartAsync(int nodes)
     {
         var cluster = SimulatedCluster.Make(nodes, shards: 1, change: options => options with
         {
-            Level = level,
             Replica = options.Replica with { MaxCacheBytes = 20_000, Raft = options.Replica.Raft with { LogTailBytes = 0 } },
         });
         for (var node = 0; node < nodes; node++)

@@ -1,6 +1,5 @@
 using Flotilla.Machines.Disk;
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Primitives;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.State.Watching;
 using Flotilla.Testing;
@@ -216,18 +215,6 @@ public sealed class RecordsOnDiskTests
         await Claim.WithinAsync(10, () => node.Host.Records.Bytes < freed, "the space is free, although a newer snapshot is open");
     }
 
-    [SimulatedFact(Seeds = "1")]
-    public async Task Records_are_compressed_only_once_the_upgrade_is_finished()
-    {
-        var node = (await FilledAsync(1, level: FormatLevel.CompressedRecords - 1))[0];
-        Assert.False(node.Host.Records!.Compresses);
-        await node.Changes.FinishUpgradeAsync(Timeout).IsDoneAsync();
-        await Claim.WithinAsync(5, () => node.Host.Records.Compresses, "new files are compressed");
-        await node.KillAsync(losesPower: true);
-        await node.StartAsync();
-        Assert.True(node.Host.Records.Compresses);
-    }
-
     [SimulatedFact(Seeds = "1"), Trait("Hazard", "16")]
     public async Task Garbage_is_freed_although_the_compressed_files_are_smaller_than_the_live_records()
     {
@@ -260,28 +247,6 @@ public sealed class RecordsOnDiskTests
         await small.KillAsync(losesPower: true);
         await small.StartAsync();
         Assert.True(await small.Gateway.HasKeysAsync(Keys, Value, options: Steps.OwnReplica));
-    }
-
-    [SimulatedFact(Seeds = "1")]
-    public async Task Until_an_upgrade_is_finished_snapshots_have_all_and_the_records_count_as_memory()
-    {
-        var node = (await FilledAsync(1, FormatLevel.RecordsOnDisk - 1))[0];
-        await node.StopAsync();
-        node.Host.Disk.Folder("records").List().ToList().ForEach(name => node.Host.Disk.Remove($"records/{name}"));
-        var data = (new Replicas.Memory.MemoryBudget(node.Host.HeapBytes).DataBytes * 95 / 100) - (Keys * Value.Length / 2);
-        node.Host.OtherBytes = data + Math.Min(data, 64 << 20); // with buffers
-        await node.StartAsync();
-        Assert.True(await node.Gateway.HasKeysAsync(Keys, Value));
-        await Claim.PassAsync(0.3);
-        await node.Gateway.RefusesAsync(ResultCode.Overloaded, "the memory of n1 is full");
-
-        await node.Changes.FinishUpgradeAsync(Timeout).IsDoneAsync();
-        await Claim.WithinAsync(0.1, () => !HasSnapshot(node), "a checkpoint replaces the snapshot");
-        await node.KillAsync(losesPower: true);
-        await node.StartAsync();
-        Assert.True(await node.Gateway.HasKeysAsync(Keys, Value));
-        await Claim.PassAsync(0.3);
-        await node.Gateway.WriteAsync("k", "v");
     }
 
     [SimulatedFact]
@@ -334,26 +299,6 @@ public sealed class RecordsOnDiskTests
             WholeNode.Beside(node.Watches, (await node.Watches.OpenAsync(new WatchRequest(default(EventFilter), from), default)).Stream!);
     }
 
-    [SimulatedFact(Seeds = "1"), Slow, Trait("Hazard", "16")]
-    public async Task An_import_that_runs_out_of_space_is_given_up_and_repeated_and_does_not_prevent_a_start()
-    {
-        var cluster = await FilledAsync(3, FormatLevel.Streams - 1);
-        var (leader, away, _) = cluster.Roles();
-        await LeaveBehindAsync(cluster, away);
-        away.Host.Records!.Backlog = CompactionBacklog.Full;
-        await Claim.WithinAsync(1, () => away.Host.Disk.Folder("snapshots").List() is [[.., 'p']], "the snapshot has arrived");
-        away.Host.Disk.FreeBytes = 100_000;
-        away.Host.Records.Backlog = CompactionBacklog.Usual;
-        await Claim.WithinAsync(0.6, () => !HasSnapshot(away), "it is deleted");
-        await away.KillAsync();
-        await away.StartAsync();
-        var first = leader.Replica().LastLogIndex;
-        await WriteLongAsync(leader, 30);
-        await Claim.WithinAsync(11, () => leader.Replica().LogBase > first, "the leader does not keep its log for it");
-        away.Host.Disk.FreeBytes = 1 << 30;
-        await Claim.WithinAsync(3, () => away.Applied().SequenceEqual(leader.Applied()), "it has caught up");
-    }
-
     [SimulatedFact(Seeds = "1")]
     public async Task A_backup_is_of_one_moment_while_checkpoints_go_on_and_works_after_the_directory_is_deleted()
     {
@@ -373,38 +318,6 @@ public sealed class RecordsOnDiskTests
         cluster[0].Host.Disk.Observer = static (_, name) => Assert.DoesNotContain("records", name, StringComparison.Ordinal);
         await Claim.ThroughoutAsync(15, () => !cluster[0].Failed.IsCompleted, "no checkpoint is tried");
         Assert.Contains("~last", await http.GetStringAsync("/backup?shard=1"), StringComparison.Ordinal);
-    }
-
-    [SimulatedFact(Seeds = "1"), Trait("Hazard", "16")]
-    public async Task A_start_after_half_an_import_needs_no_space_for_it_twice()
-    {
-        var cluster = await FilledAsync(3, FormatLevel.Streams - 1);
-        var (leader, away, _) = cluster.Roles();
-        (away.Host.HeapBytes, away.Host.OtherBytes) = (32 << 20, 0);
-        await LeaveBehindAsync(cluster, away);
-
-        // After its second part of three, the import waits for compaction.
-        var records = away.Host.Records!;
-        away.Host.Disk.Observer = (_, _) =>
-            records.Backlog = records.Bytes > 6 * Long.Length ? CompactionBacklog.Full : CompactionBacklog.Usual;
-        await Claim.WithinAsync(1, () => records.Bytes > 12 * Long.Length, "most of the snapshot is imported");
-        await away.KillAsync();
-        Assert.True(HasSnapshot(away));
-        away.Host.Disk.FreeBytes = 15 * Long.Length;
-        await away.StartAsync();
-        await Claim.WithinAsync(1, () => away.Applied().SequenceEqual(leader.Applied()), "it has caught up");
-    }
-
-    [SimulatedFact(Seeds = "1")]
-    public async Task Snapshots_stay_until_the_directory_says_that_earlier_releases_cannot_read_it()
-    {
-        var node = (await FilledAsync(1, FormatLevel.RecordsOnDisk - 1))[0];
-        await Claim.PassAsync(1.1);
-        var isNoted = false;
-        node.Host.Disk.Observer = (operation, name) => isNoted |= operation == DiskOperation.Rename && name == "identity.json.tmp";
-        await node.Changes.FinishUpgradeAsync(Timeout).IsDoneAsync();
-        await Claim.WithinAsync(0.1, () => !HasSnapshot(node), "a checkpoint replaces the snapshot");
-        Assert.True(isNoted);
     }
 
     [SimulatedFact(Seeds = "1"), Trait("Hazard", "16")]
@@ -454,11 +367,10 @@ public sealed class RecordsOnDiskTests
         return node;
     }
 
-    private static async Task<SimulatedCluster> FilledAsync(int nodes, int level = FormatLevel.Newest)
+    private static async Task<SimulatedCluster> FilledAsync(int nodes)
     {
         var cluster = await SimulatedCluster.StartAsync(nodes, shards: 1, change: options => options with
         {
-            Level = level,
             Replica = options.Replica with { MaxCacheBytes = CacheBytes, Raft = options.Replica.Raft with { LogTailBytes = 0 } },
         });
         await cluster[0].Gateway.WriteKeysAsync(Keys, Value);

@@ -1,5 +1,4 @@
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Primitives;
 using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
@@ -160,10 +159,10 @@ public sealed class RecoverTests
         await survivor.Gateway.WriteAsync("k", "v");
     }
 
-    [SimulatedTheory(Seeds = "1"), Slow, InlineData(FormatLevel.Placement - 1), InlineData(FormatLevel.Newest)]
-    public async Task A_shard_is_recovered_if_only_the_new_voters_of_its_joint_configuration_have_lost_their_majority(int level)
+    [SimulatedFact(Seeds = "1"), Slow]
+    public async Task A_shard_is_recovered_if_only_the_new_voters_of_its_joint_configuration_have_lost_their_majority()
     {
-        var cluster = await SimulatedCluster.StartAsync(3, shards: 1, change: options => options with { Level = level });
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
         await cluster[0].Gateway.WriteAsync("k", "v");
         var added = await cluster.JoinThroughAsync(0);
         await Claim.PassAsync(0.1);

@@ -13,9 +13,6 @@ public sealed class RingUpgradeTests
     {
         var cluster = await SimulatedCluster.StartAsync(3, change: static options => options with { Ring = Ring.First });
         var changes = cluster[0].Changes;
-        await changes.SetRingAsync(Ring.Newest, isPaused: false, 2 * ChangeTimeout)
-            .EndsAsync(ChangeCode.Refused, "flotilla upgrade finish");
-        await changes.FinishUpgradeAsync(ChangeTimeout).IsDoneAsync();
         var load = await CheckedLoad.StartAsync(cluster, keys: 300);
 
         // The moves are paused first, so the new ring alone moves nothing.

@@ -14,7 +14,7 @@ namespace Flotilla.Node.Tests;
 public sealed class SecondBootstrapTests
 {
     private const string Contact = "is in contact with another cluster";
-    private const int EarlierLevel = FormatLevel.BootstrapIds - 1;
+    private const int EarlierLevel = FormatLevel.Oldest - 1;
     private const int Keys = 12;
     private static readonly TimeSpan UsualWait = TimeSpan.FromSeconds(3);
 

@@ -1,5 +1,4 @@
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Primitives;
 using Flotilla.Shards.Requests;
 using Flotilla.Testing;
 using Flotilla.Topology;
@@ -88,32 +87,10 @@ public sealed class ShardTimeTests
         Assert.InRange(await NumberAsync(follower, "PTTL k") - (writtenMs + HourMs - NowMs), -100, 100);
     }
 
-    [SimulatedFact(Seeds = "1")]
-    public async Task A_shard_that_was_skewed_before_the_upgrade_is_reported_and_the_upgrade_corrects_it()
-    {
-        var cluster = await StartSkewedAsync();
-        await Claim.WithinAsync(0.1, () => cluster.Roles().Leader.Warns("The time of shard 1 is 24 hours ahead of"), "status reports it");
-        await RequestAsync(cluster[0], "SET k v EX 3600");
-        await RequestAsync(cluster[0], "XGROUP CREATE s g $ MKSTREAM");
-        var firstId = await RequestAsync(cluster[0], "XADD s * f v");
-        await RequestAsync(cluster[0], "XREADGROUP GROUP g c STREAMS s >");
-
-        await cluster[0].Changes.FinishUpgradeAsync(MembershipSteps.ChangeTimeout).IsDoneAsync();
-        await Claim.PassAsync(10);
-        Assert.DoesNotContain(cluster.Nodes(), static node => node.Warns());
-        await AssertRightTimeAsync(cluster[1]);
-        Assert.InRange(await NumberAsync(cluster[1], "TTL k"), 3589, 3590);
-        Assert.True(string.CompareOrdinal(await RequestAsync(cluster[0], "XADD s * f v"), firstId) > 0);
-        Assert.Equal("*[]", await RequestAsync(cluster[0], $"XCLAIM s g d 11000 {firstId[1..]} JUSTID"));
-        Assert.Equal($"*[{firstId}]", await RequestAsync(cluster[0], $"XCLAIM s g d 9000 {firstId[1..]} JUSTID"));
-    }
-
     [SimulatedFact(Seeds = "1"), Slow]
     public async Task Expiry_times_stay_in_moves_transactions_restarts_and_register_modes_although_the_offsets_of_shards_differ()
     {
-        var cluster = await StartSkewedAsync();
-        await cluster[0].Changes.FinishUpgradeAsync(MembershipSteps.ChangeTimeout).IsDoneAsync();
-        await Claim.PassAsync(0.1);
+        var cluster = await StartWithOffsetAsync();
         var endMs = NowMs + HourMs;
         await ForAllKeysAsync(key => RequestAsync(cluster[0], $"SET k{key} v PXAT {endMs}"));
 
@@ -139,9 +116,7 @@ public sealed class ShardTimeTests
     [SimulatedFact(Seeds = "1")]
     public async Task Hash_fields_keep_their_expiry_times_in_a_move_although_the_offsets_of_shards_differ()
     {
-        var cluster = await StartSkewedAsync();
-        await cluster[0].Changes.FinishUpgradeAsync(MembershipSteps.ChangeTimeout).IsDoneAsync();
-        await Claim.PassAsync(0.1);
+        var cluster = await StartWithOffsetAsync();
         var endMs = NowMs + HourMs;
         await ForAllKeysAsync(key => RequestAsync(cluster[0], $"HSETEX k{key} PXAT {endMs} FIELDS 1 long v"));
         await ForAllKeysAsync(key => RequestAsync(cluster[0], $"HSETEX k{key} EX 6 FIELDS 1 short v"));
@@ -162,7 +137,7 @@ public sealed class ShardTimeTests
     [SimulatedFact, Slow]
     public async Task A_new_shard_whose_first_voter_has_a_wrong_clock_ends_no_record_that_moves_there()
     {
-        var cluster = await SimulatedCluster.StartAsync(3, shards: 1, change: AtEarlierLevel);
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1, change: Steps.WithoutBootstrapId);
         await cluster[0].Changes.FinishUpgradeAsync(MembershipSteps.ChangeTimeout).IsDoneAsync();
         var endMs = NowMs + HourMs;
         await ForAllKeysAsync(key => RequestAsync(cluster[0], $"SET k{key} v PXAT {endMs}"));
@@ -214,16 +189,14 @@ public sealed class ShardTimeTests
         }
     }
 
-    private static NodeOptions AtEarlierLevel(NodeOptions options) => options with { Level = FormatLevel.AgreedTime - 1 };
-
-    // Below the level with agreed time, one write under a leader's wrong clock is enough.
-    private static async Task<SimulatedCluster> StartSkewedAsync()
+    // The clocks were a day ahead, and have been corrected. The shard's log time has stayed ahead.
+    private static async Task<SimulatedCluster> StartWithOffsetAsync()
     {
-        var cluster = await SimulatedCluster.StartAsync(3, shards: 1, change: AtEarlierLevel);
-        var leader = cluster.Roles().Leader;
-        leader.Host.ClockOffset = Day;
-        await leader.Gateway.WriteAsync("other", "v");
-        leader.Host.ClockOffset = TimeSpan.Zero;
+        var cluster = SimulatedCluster.Make(3, shards: 1);
+        Enumerable.Range(0, cluster.Count).ToList().ForEach(node => cluster[node].Host.ClockOffset = Day);
+        await StartAllAsync(cluster);
+        await cluster[0].Gateway.WriteAsync("other", "v");
+        await SetClocksAsync(cluster, TimeSpan.Zero);
         return cluster;
     }
 

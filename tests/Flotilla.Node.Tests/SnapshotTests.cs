@@ -1,5 +1,4 @@
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Primitives;
 using Flotilla.Testing;
 
 namespace Flotilla.Node.Tests;
@@ -92,23 +91,7 @@ public sealed class SnapshotTests
         Assert.True(await cluster[2].Gateway.HasKeysAsync(50, value, options: Steps.OwnReplica));
     }
 
-    [SimulatedFact]
-    public async Task A_snapshot_damaged_in_its_middle_refuses_the_start_with_the_file_the_offset_and_the_next_command()
-    {
-        var node = (await SmallSnapshotsAsync(shards: 1, FormatLevel.RecordsOnDisk - 1))[0];
-        await node.Gateway.WriteKeysAsync(100, Value);
-        await Claim.PassAsync(1);
-        await node.StopAsync();
-        var file = $"snapshots/{Assert.Single(node.Host.Disk.Folder("snapshots").List())}";
-        var bytes = node.Host.Disk.Content(file);
-        bytes[bytes.Length / 2] ^= 1;
-        node.Host.Disk.SetContent(file, bytes);
-        var refused = await Assert.ThrowsAsync<NodeFailedException>(node.StartAsync);
-        Assert.Matches($@"(?s)/data/{file}.*offset \d+: the block of \d+ bytes.*flotilla remove-node", refused.Message);
-    }
-
-    private static Task<SimulatedCluster> SmallSnapshotsAsync(int shards, int level = FormatLevel.Newest) =>
-        SimulatedCluster.StartAsync(3, shards, change: o => Small(o) with { Level = level });
+    private static Task<SimulatedCluster> SmallSnapshotsAsync(int shards) => SimulatedCluster.StartAsync(3, shards, change: Small);
 
     private static NodeOptions Small(NodeOptions o) => o with
     {

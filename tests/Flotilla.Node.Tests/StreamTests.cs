@@ -156,7 +156,7 @@ public sealed class StreamTests
         for (; _leader.Replica().LastLogIndex > _away.Replica().LastLogIndex + 10; written++)
         {
             await _leader.Gateway.WriteAsync($"k{written % Keys}", Value);
-            _leader.Replicas.Single().Saves.RequestSnapshot();
+            _leader.Replicas.Single().Saves.RequestCheckpoint();
             Assert.InRange(written * Value.Length, 0, 4 * ShardBytes);
         }
 

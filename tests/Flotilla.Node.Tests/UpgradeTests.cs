@@ -19,8 +19,11 @@ public sealed class UpgradeTests
     {
         var cluster = await SimulatedCluster.StartAsync(3, change: static options => options with { Ring = Ring.First });
         var node = cluster[0];
-        var earlier = await PeerStream.OpenAsync(node, "old-router", isRouter: true, BeforeLevels);
-        await IsInTheWayAsync("router old-router runs release 1.0.0");
+        await cluster.AllSeeAsync(1, static status => status.Upgrade is { Level: FormatLevel.Oldest }, "it is converted");
+        var ancient = await PeerStream.OpenAsync(node, "old", isRouter: false, static hello => hello with { Release = new("1.9.0", 1, 9) });
+        Assert.Contains("reads format levels up to 9; the cluster is at level 10", ancient.Refusal, StringComparison.Ordinal);
+        var earlier = await PeerStream.OpenAsync(node, "old-router", isRouter: true, OfPreviousRelease);
+        await IsInTheWayAsync("router old-router runs release 1.10.0");
         await earlier.CloseAsync();
         await cluster[2].StopAsync();
         await IsInTheWayAsync("node n3 is down");
@@ -36,14 +39,14 @@ public sealed class UpgradeTests
         await cluster.AllSeeAsync(4, static status => status is { Upgrade.IsFinished: true, Shards.Count: 4 }, "all shards have the level");
 
         Assert.Contains(
-            $"node old runs release 1.0.0, which reads format levels up to 1; the cluster is at level {FormatLevel.Newest}",
-            (await PeerStream.OpenAsync(node, "old", isRouter: false, BeforeLevels)).Refusal, StringComparison.Ordinal);
+            $"node old runs release 1.10.0, which reads format levels up to 10; the cluster is at level {FormatLevel.Newest}",
+            (await PeerStream.OpenAsync(node, "old", isRouter: false, OfPreviousRelease)).Refusal, StringComparison.Ordinal);
         using var channel = new RpcChannel(node.Rpc);
         var request =
-            new JoinRequestMessage(PeerFrame.ProtocolVersion, new NodeId("n9"), new Incarnation(5)) { Release = Release.BeforeLevels };
+            new JoinRequestMessage(PeerFrame.ProtocolVersion, new NodeId("n9"), new Incarnation(5)) { Release = Steps.PreviousRelease };
         var reported = await Assert.ThrowsAsync<RpcException>(
             () => channel.UnaryAsync(JoinCodec.Path, JoinCodec.ToProto(request), Wire.Protos.JoinReply.Parser));
-        Assert.Contains("node n9 runs release 1.0.0", reported.Status.Message, StringComparison.Ordinal);
+        Assert.Contains("node n9 runs release 1.10.0", reported.Status.Message, StringComparison.Ordinal);
 
         // The format of the data directory tells the level to releases that know nothing of levels.
         await Claim.WithinAsync(1.25, () => cluster.Log.Count(2208) == 3, "every node keeps the level");
@@ -53,7 +56,7 @@ public sealed class UpgradeTests
         await node.StartAsync();
         await node.Gateway.WriteAsync("k", "v");
 
-        static Hello BeforeLevels(Hello hello) => hello with { Release = Release.BeforeLevels };
+        static Hello OfPreviousRelease(Hello hello) => hello with { Release = Steps.PreviousRelease };
 
         async Task IsInTheWayAsync(string who)
         {

@@ -141,9 +141,7 @@ public sealed class ClusterProblemsTests
     [Theory]
     [InlineData(StatusKinds.DiskNearlyFull, "any words", true)]
     [InlineData(StatusKinds.SlowDisk, "the disk of node NAME is nearly full", false)]
-    [InlineData(null, "the disk of node NAME is nearly full: it takes no records before there are 160 MiB free again", true)]
-    [InlineData(null, "any words", false)]
-    public void Full_disks_of_a_majority_are_found_by_kind_and_only_without_one_by_the_text(string? kind, string text, bool isOutage)
+    public void Full_disks_of_a_majority_are_found_by_kind_and_not_by_text(string kind, string text, bool isOutage)
     {
         var problems = ClusterDocuments.Problems(Statuses.Of("n1 n2 n3", "raft n1:n1n2n3"), [Of("n2"), Of("n3")]);
         Assert.Equal(isOutage, problems.Any(static one => one is { Kind: StatusKinds.MajorityDisksFull, Shard: 1 }));
@@ -151,17 +149,8 @@ public sealed class ClusterProblemsTests
         StatusProblem Of(string node) => new(StatusProblem.Warning, text.Replace("NAME", node, StringComparison.Ordinal))
         {
             Kind = kind,
-            Node = kind is null ? null : node,
+            Node = node,
         };
-    }
-
-    [Fact]
-    public void Replicas_that_differ_are_recognised_without_a_kind_and_listed_once_during_an_upgrade()
-    {
-        var earlier = new StatusProblem(StatusProblem.Bad, "Shard 1 takes no writes, since its replicas differ: the data on n1 are not…");
-        var current = earlier with { Kind = StatusKinds.ReplicasDiffer, Shard = 1 };
-        var problems = ClusterDocuments.Problems(Statuses.Of("n1 n2 n3", "raft n1:n1n2n3"), [earlier, current]);
-        Assert.Equal(StatusKinds.ReplicasDiffer, Assert.Single(problems).Kind);
     }
 
     [Fact]

@@ -283,7 +283,7 @@ public sealed class AgreedTimeTests
     [Fact]
     public void A_correction_outdates_the_scripts_that_have_seen_the_old_time()
     {
-        var machine = new State.StateMachine(new Data.BTree(), AllSlots, level: FormatLevel.AgreedTime);
+        var machine = new State.StateMachine(new Data.BTree(), AllSlots, level: FormatLevel.Oldest);
         var mark = machine.Guards.MarkOf(new Slot(1));
         machine.Ownership.Time = machine.Ownership.Time.WithOffset(Day, logTimeMs: 2 * Day);
         Assert.NotEqual(mark, machine.Guards.MarkOf(new Slot(1)));

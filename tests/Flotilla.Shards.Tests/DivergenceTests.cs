@@ -93,13 +93,13 @@ public sealed class DivergenceTests
     {
         var fleet = DamagedOnDisk(ShortLog);
         var odd = fleet.Nodes[2];
-        odd.Replica!.Saves.RequestSnapshot();
+        odd.Replica!.Saves.RequestCheckpoint();
         fleet.Run(500);
         Fleet.Kill(odd);
         for (var i = 0; i < 10; i++)
         {
             fleet.Leader.Replica!.ProposeTime(fleet.Clock(fleet.Leader));
-            fleet.Leader.Replica.Saves.RequestSnapshot();
+            fleet.Leader.Replica.Saves.RequestCheckpoint();
             fleet.Run(200);
         }
 
@@ -247,7 +247,7 @@ public sealed class DivergenceTests
             Assert.Equal(ResultCode.Ok, Put(fleet, "b"));
             if (i == 3)
             {
-                fleet.Leader.Replica!.Saves.RequestSnapshot();
+                fleet.Leader.Replica!.Saves.RequestCheckpoint();
                 fleet.Run(500);
             }
         }
@@ -305,7 +305,7 @@ public sealed class DivergenceTests
     [Fact]
     public void The_checksum_of_a_log_never_changes()
     {
-        var machine = new StateMachine(new Data.BTree(), AllSlots, level: FormatLevel.Checksums);
+        var machine = new StateMachine(new Data.BTree(), AllSlots, level: ReplayRule.Checksums);
         Command[][] entries = [[Command.Put(B("a"), B("1"), ttlMs: 5), Command.Put(B("b"), B("2"))], [Command.Delete(B("b"))]];
         foreach (var commands in entries)
         {

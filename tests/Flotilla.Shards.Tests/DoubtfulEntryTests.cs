@@ -21,7 +21,7 @@ public sealed class DoubtfulEntryTests
     [Fact]
     public void Records_get_new_versions_and_keep_all_else()
     {
-        var log = new LogOf(FormatLevel.Recovery);
+        var log = new LogOf(ReplayRule.Recovery);
         var longValue = new byte[100_000];
         var certain = log.One(NowMs, Command.Put(B("a"), B("1"))).Version;
         var doubtful = log.Apply(
@@ -45,7 +45,7 @@ public sealed class DoubtfulEntryTests
     [Fact]
     public void A_renewal_among_the_doubtful_entries_hides_none_of_them()
     {
-        var log = new LogOf(FormatLevel.Recovery);
+        var log = new LogOf(ReplayRule.Recovery);
         var certain = log.One(NowMs, Command.Put(B("a"), B("1"))).Version;
         var doubtful = log.One(NowMs, Command.Put(B("b"), B("2"))).Version;
         Assert.True(log.Step(NowMs, new ShardLogEntry.Renew(0, 5)));
@@ -59,7 +59,7 @@ public sealed class DoubtfulEntryTests
     [Fact]
     public void Certain_entries_keep_their_names()
     {
-        var log = new LogOf(FormatLevel.Recovery);
+        var log = new LogOf(ReplayRule.Recovery);
         var version = log.One(NowMs, Command.Put(B("a"), B("1"))).Version;
         var session = log.Open(NowMs);
         Recover(log, confirmed: 2);
@@ -70,7 +70,7 @@ public sealed class DoubtfulEntryTests
     [Fact]
     public void A_session_ends_since_another_client_may_have_its_name()
     {
-        var log = new LogOf(FormatLevel.Recovery);
+        var log = new LogOf(ReplayRule.Recovery);
         var (known, doubtful) = (log.Open(NowMs), log.Open(NowMs));
         _ = log.One(NowMs, Command.Increment(B("n"), 1).In(doubtful, 1));
         Recover(log, confirmed: 1);
@@ -81,7 +81,7 @@ public sealed class DoubtfulEntryTests
     [Fact]
     public void Who_repeats_a_write_gets_the_version_that_its_record_has_now()
     {
-        var log = new LogOf(FormatLevel.Recovery);
+        var log = new LogOf(ReplayRule.Recovery);
         var session = log.Open(NowMs);
         Command[] writes = [Command.Put(B("a"), B("1")).In(session, 1), Command.Increment(B("n"), 1).Under("id")];
         _ = log.Apply(NowMs, writes);
@@ -89,7 +89,7 @@ public sealed class DoubtfulEntryTests
         var (a, n) = (log.Machine.Get(B("a")), log.Machine.Get(B("n")));
         Assert.Equal([a.Version, n.Version], log.Apply(NowMs, writes).Select(static result => result.Version));
         Assert.Equal("1", log.Get("n"));
-        Assert.All(writes, write => Assert.True(log.Machine.TryRecall(in write, outlived: false, out var answer)
+        Assert.All(writes, write => Assert.True(log.Machine.TryRecall(in write, out var answer)
             && answer.Version == log.Machine.Get(write.Key).Version));
     }
 
@@ -110,7 +110,7 @@ public sealed class DoubtfulEntryTests
     [Fact]
     public void A_move_is_forgotten_since_its_target_may_know_another_one_by_its_name()
     {
-        var log = new LogOf(FormatLevel.Recovery);
+        var log = new LogOf(ReplayRule.Recovery);
         var slots = SlotEpochs.Of(SlotSet.Of([new Slot(5)]), SlotEpoch.First);
         Assert.True(log.Step(NowMs, new ShardLogEntry.Begin(new GroupId(7), new ShardId(2), new GroupId(8), slots)));
         Recover(log, confirmed: 0);
@@ -143,6 +143,6 @@ public sealed class DoubtfulEntryTests
         new Entry(
             log.Machine.LastApplied.Next, new Term((ulong)NowMs << 10), EntryKind.Configuration,
             ConfigurationCodec.Encode(
-                Configuration.Genesis([new NodeId("n1")], FormatLevel.Recovery).Recovering(new NodeId("n1"), new LogIndex(confirmed)))),
+                Configuration.Genesis([new NodeId("n1")], ReplayRule.Recovery).Recovering(new NodeId("n1"), new LogIndex(confirmed)))),
         null);
 }

@@ -18,26 +18,24 @@ namespace Flotilla.Shards.Tests;
 /// <summary>What checkpoints write of idempotency keys and events.</summary>
 public sealed class HeadSectionTests
 {
-    [Theory]
-    [InlineData(FormatLevel.RecordsOnDisk, 2_500_000, 3_000_000)]
-    [InlineData(FormatLevel.HeadSections, 10_000, 100_000)]
-    public void Only_new_ones_are_written_unless_an_earlier_release_may_open_the_disk(int level, long leastBytes, long mostBytes)
+    [Fact]
+    public void Only_new_ones_are_written()
     {
         using var disk = new SimulatedRecordDisk(new SimulatedDisk());
-        var shard = new Shard(new RecordStores(disk), level);
+        var shard = new Shard(new RecordStores(disk));
         shard.Put(20_000);
         shard.Save();
         var before = disk.Bytes;
         shard.Put(100);
         shard.Save();
-        Assert.InRange(disk.Bytes - before, leastBytes, mostBytes);
+        Assert.InRange(disk.Bytes - before, 10_000, 100_000);
     }
 
     [Fact, Slow]
     public void Those_that_have_ended_leave_the_disk_also_after_jumps_of_the_time()
     {
         using var disk = new SimulatedRecordDisk(new SimulatedDisk());
-        var shard = new Shard(new RecordStores(disk), FormatLevel.HeadSections);
+        var shard = new Shard(new RecordStores(disk));
         for (var round = 0; round < 30; round++)
         {
             shard.NowMs += round % 10 == 4 ? 1_000_000 : 4000;
@@ -55,10 +53,10 @@ public sealed class HeadSectionTests
         private readonly LogOf _log;
         private int _puts;
 
-        public Shard(RecordStores stores, int level)
+        public Shard(RecordStores stores)
         {
             _stores = stores;
-            _log = new LogOf(stores.Create().Records, AllSlots, level);
+            _log = new LogOf(stores.Create().Records, AllSlots, FormatLevel.Newest);
             _log.Machine.Events = new EventLog(2 << 20, default);
         }
 

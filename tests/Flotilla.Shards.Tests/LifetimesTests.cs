@@ -16,12 +16,10 @@ public sealed class LifetimesTests
     private const long Day = 86_400_000;
     private static readonly KeyTerms Terms = new(100_000, 1 << 20);
 
-    [Theory]
-    [InlineData(FormatLevel.First)]
-    [InlineData(FormatLevel.Outages)]
-    public void A_retry_gets_the_first_result_after_any_number_of_outages(int level)
+    [Fact]
+    public void A_retry_gets_the_first_result_after_any_number_of_outages()
     {
-        var log = new LogOf(level);
+        var log = new LogOf();
         Assert.Equal("5", Text(log.One(1000, Command.Increment(B("n"), 5).Under("id", Terms)).Value));
         log.Apply(11_000);
         for (var outage = 1; outage <= 5; outage++)
@@ -47,7 +45,7 @@ public sealed class LifetimesTests
     [Fact]
     public void The_log_itself_knows_keys_and_sessions_after_an_outage_and_so_does_a_replica_from_a_snapshot()
     {
-        var log = new LogOf(FormatLevel.Outages);
+        var log = new LogOf(ReplayRule.Outages);
         var session = log.Open(1000);
         var inSession = Command.Increment(B("n"), 1).In(session, 1);
         var underKey = Command.Increment(B("n"), 1).Under("id", Terms);
@@ -70,7 +68,7 @@ public sealed class LifetimesTests
     [Fact]
     public void Below_the_format_level_entries_do_what_they_do_at_earlier_releases()
     {
-        var log = new LogOf(FormatLevel.Outages - 1);
+        var log = new LogOf(ReplayRule.Outages - 1);
         var session = log.Open(1000);
         var underKey = Command.Increment(B("n"), 1).Under("id", Terms);
         log.Apply(2000, Command.Increment(B("n"), 1).In(session, 1), underKey);
@@ -118,5 +116,5 @@ public sealed class LifetimesTests
     private static string Shown(CommandResult result) => Printed(result);
 
     private static string? Recalled(StateMachine machine, string key, long delta) =>
-        machine.TryRecall(Command.Increment(B("n"), delta).Under(key, Terms), outlived: true, out var answer) ? Text(answer.Value) : null;
+        machine.TryRecall(Command.Increment(B("n"), delta).Under(key, Terms), out var answer) ? Text(answer.Value) : null;
 }

@@ -139,21 +139,21 @@ public sealed class RenewalTests
     {
         var log = new LogOf();
         _ = log.One(NowMs - 1000, Put("k"));
-        Configure(log, FormatLevel.Renewal, new Term(2));
+        Configure(log, ReplayRule.Renewal, new Term(2));
         Assert.True(log.Machine.Renewal.IsNone);
-        Configure(log, FormatLevel.Renewal, new Term(RecoveryTerm));
+        Configure(log, ReplayRule.Renewal, new Term(RecoveryTerm));
         var renewal = log.Machine.Renewal;
         Assert.Equal(Now, renewal.ModeEpoch);
-        Configure(log, FormatLevel.Renewal, new Term(RecoveryTerm + 1));
+        Configure(log, ReplayRule.Renewal, new Term(RecoveryTerm + 1));
         Assert.Equal(renewal, log.Machine.Renewal);
 
         // Another survivor of the same moment, and one whose clock is behind by years.
-        Configure(log, FormatLevel.Renewal, new Term(RecoveryTerm + (3 << 20)));
+        Configure(log, ReplayRule.Renewal, new Term(RecoveryTerm + (3 << 20)));
         Assert.Equal(Now + 3, log.Machine.Renewal.ModeEpoch);
         Assert.NotEqual(renewal.Mark, log.Machine.Renewal.Mark);
         var late = new LogOf();
         _ = late.One(NowMs, Put("k"));
-        Configure(late, FormatLevel.Renewal, new Term(1 << 22));
+        Configure(late, ReplayRule.Renewal, new Term(1 << 22));
         Assert.Equal(Now, late.Machine.Renewal.ModeEpoch);
     }
 
@@ -164,7 +164,7 @@ public sealed class RenewalTests
         var log = new LogOf();
         var keys = Enumerable.Range(0, count).Select(static number => $"k{number}").ToList();
         var written = keys.ConvertAll(key => log.One(NowMs, Put(key) with { Value = new byte[valueBytes] }).Version);
-        var recovered = new Configuration([new Member(new NodeId("n1"), Suffrage.Voter, default, "")], null, FormatLevel.Recovery)
+        var recovered = new Configuration([new Member(new NodeId("n1"), Suffrage.Voter, default, "")], null, ReplayRule.Recovery)
         {
             Confirmed = new LogIndex(1),
         };
@@ -199,7 +199,7 @@ public sealed class RenewalTests
     public void Earlier_releases_that_apply_the_same_log_renew_nothing()
     {
         var log = new LogOf();
-        Configure(log, FormatLevel.Renewal - 1, new Term(RecoveryTerm));
+        Configure(log, ReplayRule.Renewal - 1, new Term(RecoveryTerm));
         Assert.True(log.Machine.Renewal.IsNone);
     }
 
@@ -207,7 +207,7 @@ public sealed class RenewalTests
     public void A_recovery_during_a_register_epoch_renews_at_its_end()
     {
         var log = new LogOf().Opened();
-        Configure(log, FormatLevel.Renewal, new Term(RecoveryTerm));
+        Configure(log, ReplayRule.Renewal, new Term(RecoveryTerm));
         Assert.Equal(1u, log.Machine.Epochs.State.ModeEpoch);
         var write = log.Value("k", "v", 5);
         log.Ended(ShardMode.Raft, write);
@@ -235,7 +235,7 @@ public sealed class RenewalTests
     public void A_session_of_the_lost_log_is_unknown_although_another_one_has_its_index()
     {
         var (lost, survivor) = (new LogOf(), new LogOf());
-        Configure(survivor, FormatLevel.Renewal, new Term(RecoveryTerm));
+        Configure(survivor, ReplayRule.Renewal, new Term(RecoveryTerm));
         _ = lost.One(NowMs, Put("k"));
         var (old, present) = (lost.Open(NowMs), survivor.Open(NowMs));
         Assert.Equal(old.Index, present.Index);

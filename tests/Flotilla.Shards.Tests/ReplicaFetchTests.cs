@@ -1,3 +1,4 @@
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Requests;
@@ -39,7 +40,8 @@ public sealed class ReplicaFetchTests
         replica.Flush(Clock);
         Assert.Equal(new LogIndex(6), replica.LastApplied);
         replica.Admission.Get(new RequestId(1), B("k"), stale: true, Clock.Now.PlusMs(100), Clock);
-        Assert.Equal("kept", Text(Assert.Single(replica.Flush(Clock).Replies).Result.Value));
+        var result = Assert.Single(replica.Flush(Clock).Replies).Result;
+        Assert.Equal((ResultCode.Ok, "kept"), (result.Code, Text(result.Value)));
     }
 
     [Fact]
@@ -59,8 +61,8 @@ public sealed class ReplicaFetchTests
 
     private static Replica Restarted(RaftRecovery recovered) =>
         new(
-            new ShardGenesis(new ShardId(1), new GroupId(7), Nodes, AllSlots), Nodes[2], new Incarnation(3), new ReplicaOptions(),
-            recovered, 1, Clock);
+            new ShardGenesis(new ShardId(1), new GroupId(7), Nodes, AllSlots) { Ring = Ring.Newest, Level = FormatLevel.Newest },
+            Nodes[2], new Incarnation(3), new ReplicaOptions(), recovered, 1, Clock);
 
     private static Entry Put(int index, int term, string value) =>
         new(

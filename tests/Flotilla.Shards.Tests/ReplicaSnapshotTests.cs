@@ -92,7 +92,7 @@ public sealed class ReplicaSnapshotTests
         Put(fleet, 1);
         for (var i = 0; i < 5; i++)
         {
-            leader.Replica!.Saves.RequestSnapshot();
+            leader.Replica!.Saves.RequestCheckpoint();
             fleet.Step(leader);
         }
 
@@ -100,7 +100,7 @@ public sealed class ReplicaSnapshotTests
         Assert.InRange(leader.CheckpointsBegun, 1, 2);
         var taken = leader.CheckpointsBegun;
         Put(fleet, 1);
-        leader.Replica!.Saves.RequestSnapshot();
+        leader.Replica!.Saves.RequestCheckpoint();
         fleet.Run(1000);
         Assert.Equal(taken + 1, leader.CheckpointsBegun);
         Assert.Equal(leader.Replica.LastApplied, leader.Checkpoint);

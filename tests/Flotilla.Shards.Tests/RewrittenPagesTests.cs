@@ -108,8 +108,8 @@ public sealed class RewrittenPagesTests
     }
 
     [Theory]
-    [InlineData(FormatLevel.EditChecksums - 1)]
-    [InlineData(FormatLevel.EditChecksums)]
+    [InlineData(ReplayRule.EditChecksums - 1)]
+    [InlineData(ReplayRule.EditChecksums)]
     public void Replicas_that_compute_different_elements_of_the_same_length_get_different_checksums(int level)
     {
         Assert.Equal(ChecksumAfterIncrement(storedDigit: '5'), ChecksumAfterIncrement(storedDigit: '5'));

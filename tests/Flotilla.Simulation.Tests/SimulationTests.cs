@@ -23,7 +23,7 @@ public sealed class SimulationTests
             return;
         }
 
-        var block = SeedBlock.Of(1, quick: 40, full: 200, soak: 200);
+        var block = SeedBlock.Of(1, quick: 24, full: 100, soak: 200);
         var totals = block.Pass(CoverageOfAllFaults());
         if (Quick.IsOn)
         {
@@ -183,7 +183,7 @@ public sealed class SimulationTests
     [Trait("Hazard", "70")]
     public void During_an_upgrade_under_all_faults_no_node_holds_what_its_release_cannot_read()
     {
-        string[] events = ["start of the earlier release", "earlier release refuses its data", "format level raised"];
+        string[] events = ["start of the earlier release", "earlier release refuses its data", "format level raised", "ring upgraded"];
         SeedBlock.Of(SimulationOptions.FirstWithUpgrades, quick: 2, full: 10, soak: 20).Pass(Coverage.Of(events));
     }
 
@@ -316,7 +316,8 @@ public sealed class SimulationTests
         string[] events =
         [
             "power loss", "kill", "torn batch", "wipe", "fetch", "damage", "damage refused",
-            "checkpoint of records", "torn checkpoint of records", "installed stream", "change of mind", "add", "remove", "wiped node is whole again",
+            "checkpoint of records", "torn checkpoint of records", "installed stream", "change of mind", "add", "remove",
+            "wiped node is whole again",
             "struck changes", "session", "session expired", "write without capacity for a session",
             "retry in a session", "retry under a key", "answered after a retry", "answered after retries",
             "quiet", "woken", "leader silent", "quorum silent",

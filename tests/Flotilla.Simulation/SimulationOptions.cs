@@ -329,12 +329,19 @@ public sealed record SimulationOptions
         return seed >= FirstWithRegisters ? WithRegisters(options, new Chance(seed ^ 0x9E615BE5)) : options;
     }
 
-    // Runs with a lasting fault have no other changes, so these runs have none.
+    // Runs with a lasting fault have no other changes, so these runs have none. Every other cluster is of the first release, and so
+    // converts each of its shards first, also those that are added. It gets the newest ring at some time.
     private static SimulationOptions WithUpgrade(ulong seed)
     {
         ulong[] kinds = [1, FirstWithMoves, FirstWithModes, FirstWithRegisters, FirstWithTransfers];
         var (round, kind) = Math.DivRem(seed - FirstWithUpgrades, (ulong)kinds.Length);
-        return For(kinds[kind] + round) with { MixedReleases = true, FirstLevel = Faults.Releases.Earlier, Lasting = false };
+        var options = For(kinds[kind] + round) with { MixedReleases = true, FirstLevel = FormatLevel.Oldest, Lasting = false };
+        return seed % 2 != 0 ? options : options with
+        {
+            FirstRing = Ring.First,
+            FirstLevel = FormatLevel.First,
+            RingUpgradeUs = options.Moves ? new Chance(seed).Between(500_000, 10_000_000) : 0,
+        };
     }
 
     private static SimulationOptions WithStreams(ulong seed)

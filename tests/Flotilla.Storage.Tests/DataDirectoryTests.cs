@@ -127,26 +127,26 @@ public sealed class DataDirectoryTests : IDisposable
     [Fact]
     public void A_cluster_that_began_at_a_later_level_says_so_and_is_nothing_for_earlier_releases()
     {
-        var flags = Flags with { Ring = Ring.Newest, Level = FormatLevel.Batches };
+        var flags = Flags with { Ring = Ring.Newest, Level = FormatLevel.Oldest };
         Assert.NotEqual((flags with { Level = FormatLevel.First }).Compute().ClusterId, flags.Compute().ClusterId);
         var options = Options() with { Genesis = flags, ClusterId = flags.Compute().ClusterId };
         using (var directory = DataDirectory.Open(options))
         {
-            Assert.Equal((Ring.Newest, FormatLevel.Batches), (directory.Identity.Genesis.Ring, directory.Identity.Level));
+            Assert.Equal((Ring.Newest, FormatLevel.Oldest), (directory.Identity.Genesis.Ring, directory.Identity.Level));
         }
 
         Assert.StartsWith(
-            "{\"format\":3,\"formatLevel\":4,", File.ReadAllText(Path.Combine(DataPath, IdentityFile.Name)),
+            "{\"format\":3,\"formatLevel\":10,", File.ReadAllText(Path.Combine(DataPath, IdentityFile.Name)),
             StringComparison.Ordinal);
         using var again = DataDirectory.Open(Options());
-        Assert.Equal((Ring.Newest, FormatLevel.Batches), (again.Identity.Genesis.Ring, again.Identity.Genesis.Level));
+        Assert.Equal((Ring.Newest, FormatLevel.Oldest), (again.Identity.Genesis.Ring, again.Identity.Genesis.Level));
     }
 
     [Fact]
     public void The_bootstrap_is_stored_and_is_a_part_of_the_cluster_id()
     {
         FirstNode[] firstNodes = [new(new NodeId("a"), new Incarnation(5), "west"), new(new NodeId("b"), default, Zone: null)];
-        var flags = Flags with { Ring = Ring.Newest, Level = FormatLevel.BootstrapIds, Bootstrap = new Bootstrap(7, firstNodes) };
+        var flags = Flags with { Ring = Ring.Newest, Level = FormatLevel.Oldest, Bootstrap = new Bootstrap(7, firstNodes) };
         Assert.NotEqual((flags with { Bootstrap = new Bootstrap(8, firstNodes) }).ComputeId(), flags.ComputeId());
         DataDirectory.Open(Options() with { Genesis = flags, ClusterId = flags.ComputeId() }).Dispose();
 
@@ -156,7 +156,7 @@ public sealed class DataDirectoryTests : IDisposable
     }
 
     [Fact]
-    public void An_assigned_bootstrap_id_is_stored_at_a_level_that_earlier_releases_refuse()
+    public void An_assigned_bootstrap_id_is_stored()
     {
         using (var directory = DataDirectory.Open(Options()))
         {
@@ -164,7 +164,7 @@ public sealed class DataDirectoryTests : IDisposable
         }
 
         using var again = DataDirectory.Open(Options());
-        Assert.Equal((7UL, FormatLevel.BootstrapIds), (again.Identity.AssignedBootstrapId, again.Identity.Level));
+        Assert.Equal(7UL, again.Identity.AssignedBootstrapId);
     }
 
     [Fact]

@@ -13,7 +13,7 @@ logs="control/api.log kubelet.log pods/*/*/*.log said"
 . "$root/tests/release/kubernetes/control-plane.sh"
 . "$root/tests/release/shared/earlier-release.sh"
 
-# The manual has special steps for the manifest of 1.9.0, so this check upgrades from that release.
+# The manual has special steps for the data and the manifest of 1.9.0, so this check upgrades from that release.
 earlier_commit=55de3327
 
 install_programs() {
@@ -250,24 +250,6 @@ create_cluster_of_1_9() {
     in_pod status
 }
 
-# runs_release NODE TAG
-runs_release() {
-    ./flotilla upgrade --endpoint "$(kubectl get pod flotilla-0 --output 'jsonpath={.status.podIP}'):8001" \
-        --ca certs/ca.crt --cert certs/admin.crt > said 2>&1 || true
-    grep -E "^$1\s+$2" said || ! sleep 2
-}
-
-roll_back_half_of_an_upgrade() {
-    update_only_from 2
-    kubectl set image statefulset/flotilla "*=$NEW_IMAGE"
-    kubectl rollout status statefulset/flotilla
-    until_true "flotilla-2 runs the new release" runs_release flotilla-2 "$(tag_in deploy)"
-    PODS="flotilla-2 flotilla-3" follow_section docs/operate/earlier-releases.md "Roll back to 1.9.0 or earlier on Kubernetes"
-    kubectl rollout status statefulset/flotilla
-    until_true "flotilla-2 is rolled back" runs_release flotilla-2 "$(tag_in earlier/deploy)"
-    until_true "flotilla-3 is rolled back" runs_release flotilla-3 "$(tag_in earlier/deploy)"
-}
-
 upgrade_from_1_9() {
     echo "== the manifest of 1.9.0"
     kubectl create namespace shop
@@ -276,7 +258,7 @@ upgrade_from_1_9() {
     enforce_restricted shop
     create_cluster_of_1_9
     NEW_IMAGE=$(image_in deploy)
-    roll_back_half_of_an_upgrade
+    follow_section docs/operate/upgrade.md "Convert a cluster on Kubernetes"
     follow_section docs/operate/upgrade.md "Rolling upgrade on Kubernetes"
     sed -i 's/replicas: 3/replicas: 4/' deploy/kubernetes.yaml
     follow_section docs/operate/earlier-releases.md "After the upgrade: switch to the new Kubernetes manifest"

@@ -2,15 +2,12 @@ using System.Diagnostics;
 using Flotilla.Machines.Disk;
 using Flotilla.Raft;
 using Flotilla.Storage;
-using Flotilla.Storage.Snapshots;
 
 namespace Flotilla.Bench.Parts;
 
 /// <summary>The log and snapshots on a real disk, in elapsed time.</summary>
 internal static class DiskBench
 {
-    private const int BlockBytes = 256 << 10;
-    private const int SnapshotRounds = 5;
     private static readonly TimeSpan LogTime = TimeSpan.FromSeconds(3);
     private static readonly GroupId Group = new(1);
 
@@ -33,33 +30,6 @@ internal static class DiskBench
     {
         Log(Path.Combine(root, "one"), 1);
         Log(Path.Combine(root, "many"), 64);
-    }
-
-    /// <summary>Writes and reads 130 MB: a million keys of 16 bytes with values of 100 bytes.</summary>
-    public static void Snapshot(string root)
-    {
-        var block = new byte[BlockBytes];
-        new Random(1).NextBytes(block);
-        var store = SnapshotStore.Open(new FileDisk(root));
-        ulong index = 0;
-        Print("snapshot of 130 MB, written and synced", static round => round < SnapshotRounds, () =>
-        {
-            using var writer = store.Create(Group, new LogIndex(++index), new Term(1));
-            for (var i = 0; i < 130_000_000 / BlockBytes; i++)
-            {
-                writer.Append(block);
-            }
-
-            _ = writer.Complete();
-            store.Retire(Group);
-        });
-        Print("read from the page cache and verified", static round => round < SnapshotRounds, () =>
-        {
-            using var reader = store.OpenRead(store.Latest(Group)!);
-            while (reader.TryRead(out _))
-            {
-            }
-        });
     }
 
     private static void Log(string path, int perBatch)

@@ -5,7 +5,7 @@ namespace Flotilla.Bench.Parts;
 /// <summary>Measures single parts of this checkout's node, without servers. A small round comes first, which compiles the code.</summary>
 internal static class Part
 {
-    public const string Usage = "tree | apply | collections | registers | messages | log DIRECTORY | snapshot DIRECTORY";
+    public const string Usage = "tree | apply | collections | registers | messages | log DIRECTORY";
 
     public static async Task RunAsync(string[] args)
     {
@@ -13,9 +13,6 @@ internal static class Part
         {
             case ["log", var directory]:
                 DiskBench.In(directory, DiskBench.Log);
-                break;
-            case ["snapshot", var directory]:
-                DiskBench.In(directory, DiskBench.Snapshot);
                 break;
             case ["tree"]:
                 _ = TreeBench.Run(50_000);

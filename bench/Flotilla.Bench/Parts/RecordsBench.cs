@@ -13,7 +13,7 @@ internal static class RecordsBench
     /// <summary>Returns the CPU time of one get.</summary>
     public static TimeSpan Run(string folder)
     {
-        using var disk = new RocksDisk(folder, BlockCacheBytes, compresses: false);
+        using var disk = new RocksDisk(folder, BlockCacheBytes);
         var (keys, random) = (new List<byte[]>(), new Random(1));
         disk.Read([0], [byte.MaxValue], (key, _) =>
         {

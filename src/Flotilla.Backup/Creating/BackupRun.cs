@@ -5,7 +5,6 @@ using Flotilla.Backup.Reading;
 using Flotilla.Backup.Stores;
 using Flotilla.Backup.Transport;
 using Flotilla.Contracts;
-using Flotilla.Primitives;
 using Flotilla.Wire.Backups;
 
 namespace Flotilla.Backup.Creating;
@@ -83,7 +82,7 @@ internal sealed class BackupRun(IClusterTransport client, BackupSource cluster, 
         using var backup = await BackupWriter.BeginAsync(upload, head, hasIndex, baseBackup, stop);
         using var source = new ShardSource(client.Options)
         {
-            UsesFingerprints = cluster.FormatLevel >= FormatLevel.Fingerprints && !IgnoresTransactions,
+            UsesFingerprints = !IgnoresTransactions,
             SkipsDigest = hasIndex,
         };
         var fetching = FetchAsync(source, backup);
@@ -116,22 +115,9 @@ internal sealed class BackupRun(IClusterTransport client, BackupSource cluster, 
     /// <summary>Fetches all shards into the file. Returns null, or why that has failed.</summary>
     private async Task<string?> FetchAsync(ShardSource source, BackupWriter backup)
     {
-        var hasTransactions = cluster.FormatLevel >= FormatLevel.Transactions;
-        if (!hasTransactions || IgnoresTransactions)
+        if (IgnoresTransactions)
         {
-            // The snapshot ID "none" asks a node for the current state of a shard. Nodes without transactions may not know the parameter
-            // for a snapshot ID, so it is left out for them.
-            var snapshotId = hasTransactions ? "none" : null;
-            var separate = new SeparateFetcher(client, source, backup, OnlyNode, snapshotId);
-            var failure = await separate.FetchAsync(_clusterId, [.. cluster.Shards.Order()], stop);
-
-            // If an upgrade has enabled transactions meanwhile, the fetched shards may hold half of a transaction. Then all shards are
-            // fetched again, from a backup snapshot.
-            var mustFetchAgain = failure is null && !IgnoresTransactions && source.Level >= FormatLevel.Transactions;
-            if (!mustFetchAgain)
-            {
-                return failure;
-            }
+            return await new SeparateFetcher(client, source, backup, OnlyNode).FetchAsync(_clusterId, [.. cluster.Shards.Order()], stop);
         }
 
         using var fetcher = new SnapshotFetcher(client, source, backup, OnlyNode);

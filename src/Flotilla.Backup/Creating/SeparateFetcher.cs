@@ -16,10 +16,11 @@ namespace Flotilla.Backup.Creating;
 /// <param name="source">Fetches one shard.</param>
 /// <param name="backup">The file.</param>
 /// <param name="onlyNode">If not null, shards that have a replica on this node are read only from this node.</param>
-/// <param name="snapshotId">The value of the <c>view</c> parameter; null for nodes that may not know this parameter.</param>
-internal sealed class SeparateFetcher(
-    IClusterTransport client, ShardSource source, BackupWriter backup, string? onlyNode, string? snapshotId)
+internal sealed class SeparateFetcher(IClusterTransport client, ShardSource source, BackupWriter backup, string? onlyNode)
 {
+    // In place of the ID of a backup snapshot, this asks a node for the current state of a shard.
+    private const string NoSnapshot = "none";
+
     /// <summary>While slots keep moving, the backup gives up after reading this many times as many images as there are shards.</summary>
     private const int MaxRounds = 8;
 
@@ -92,7 +93,7 @@ internal sealed class SeparateFetcher(
             var candidates = status.Document is { } document ? Candidates(document, shard.Shard, onlyNode) : [];
             foreach (var node in candidates)
             {
-                reason = await source.TryFetchAsync(node.Id, node.Http, shard, snapshotId, backup, stop);
+                reason = await source.TryFetchAsync(node.Id, node.Http, shard, NoSnapshot, backup, stop);
                 if (reason is null)
                 {
                     return null;

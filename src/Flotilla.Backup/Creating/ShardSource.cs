@@ -52,9 +52,6 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
     /// <summary>Which image provides the records of each slot, among those received so far.</summary>
     public SlotCover Cover { get; private set; } = new();
 
-    /// <summary>The highest format level among the images received so far.</summary>
-    public int Level { get; private set; }
-
     /// <summary>Whether the node that was asked last answered that it does not have the backup snapshot.</summary>
     public bool IsSnapshotGone { get; private set; }
 
@@ -67,10 +64,10 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
     /// </summary>
     /// <exception cref="RefusedException">The request was refused, and a retry would not help.</exception>
     public async Task<string?> TryFetchAsync(
-        string node, HostPort http, BackupShard shard, string? snapshotId, BackupWriter backup, CancellationToken cancel)
+        string node, HostPort http, BackupShard shard, string snapshotId, BackupWriter backup, CancellationToken cancel)
     {
         IsSnapshotGone = false;
-        var path = $"/backup?shard={shard.Shard}{(snapshotId is null ? "" : $"&view={snapshotId}")}";
+        var path = $"/backup?shard={shard.Shard}&view={snapshotId}&node={Uri.EscapeDataString(node)}";
 
         // The node's own address is tried first. The other endpoints can forward the request to the node.
         var endpoints = options.Endpoints.Prepend(http).Distinct().ToList();
@@ -83,9 +80,7 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
         var errors = new List<CallError>();
         foreach (var endpoint in endpoints.Where(endpoint => !_unreachable.Contains(endpoint)).ToList())
         {
-            // The parameter names the node that must answer. Only a direct request without a backup snapshot goes without it.
-            var nodeParameter = endpoint == http && snapshotId is null ? "" : $"&node={Uri.EscapeDataString(node)}";
-            if (await TryFetchViaAsync(endpoint, path + nodeParameter, shard, backup, cancel) is not { } failure)
+            if (await TryFetchViaAsync(endpoint, path, shard, backup, cancel) is not { } failure)
             {
                 return null;
             }
@@ -138,7 +133,6 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
 
             await backup.EndImageAsync(cancel);
             Cover.End(blocks.Owned, blocks.Frozen);
-            Level = Math.Max(Level, blocks.Level);
             isComplete = true;
             return null;
         }

@@ -32,9 +32,6 @@ internal sealed class ShardBlocks(ImageRecordHandler? record, Action<RestoredKey
     /// <summary>The owned slots that were frozen. Like <see cref="Owned"/>, known once the image is complete.</summary>
     public SlotSet Frozen => _image.FrozenSlots;
 
-    /// <summary>The format level of the shard. Known once the image is complete.</summary>
-    public int Level => ConfigurationCodec.Decode(_image.Configuration.Span)?.Level ?? FormatLevel.First;
-
     /// <summary>The users in the shard's log. Known once the image is complete.</summary>
     public AccessPages Users => _image.Access;
 

@@ -4,7 +4,6 @@ using Flotilla.Backup.Transport;
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
 using Flotilla.Node.Access;
-using Flotilla.Primitives;
 using Flotilla.Server;
 using Flotilla.Shards.State.Quotas;
 using Flotilla.Topology.Access;
@@ -69,24 +68,6 @@ internal sealed class BackedUpUsers
     /// cluster without access control, which accepts no users.
     /// </summary>
     public bool HasOnlySettings => (Quotas.Count > 0 || KeyspaceEvents is not null) && _users.Length + _revoked.Count == 0;
-
-    /// <summary>The lowest format level at which a cluster accepts these users and quotas.</summary>
-    public int Level
-    {
-        get
-        {
-            var permissions = _users.SelectMany(static user => user.Rights).Select(static text => Permission.Parse(text, out _));
-            if (permissions.Any(static permission => permission?.NeedsUpgrade == true)
-                || _users.Any(static user => user.RedisDatabase is not null))
-            {
-                return FormatLevel.LimitedUsers;
-            }
-
-            var tokens = _users.SelectMany(static user => user.Tokens ?? []);
-            var hasTimes = tokens.Any(static text => StoredToken.Parse(text)?.Made is not null);
-            return hasTimes || _revoked.Count > 0 ? FormatLevel.ManyUsers : FormatLevel.Access;
-        }
-    }
 
     /// <summary>A line of text for each user, with the permissions and the tokens that are still valid.</summary>
     public IEnumerable<string> Lines(DateTimeOffset now) => _users.Select(user =>

@@ -99,8 +99,7 @@ internal sealed class RecordValidator(RestoreTarget target, Selection selection,
         var refusal = target.KeyRefusal(key) ?? target.ValueRefusal(value.Length);
         if (RecordTypes.Of(value) != RecordType.String)
         {
-            var put = Command.Put(key.ToArray(), value.ToArray());
-            refusal ??= RecordTypes.RefusalOf(put.Value) ?? target.LevelRefusal("a hash", put.Level);
+            refusal ??= RecordTypes.RefusalOf(value.ToArray());
         }
 
         if (BulkPuts.IsBeyondMaxTtl(expiresAtMs, nowMs))

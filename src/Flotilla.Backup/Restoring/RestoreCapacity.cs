@@ -37,8 +37,8 @@ internal sealed class RestoreCapacity(IReadOnlyList<ShardDocument> shards)
     public long Bytes => _bytesBySlot.Sum();
 
     /// <summary>
-    /// The size of the backup's files, if the nodes compress their records. They do not compress them better, so the values need at least
-    /// that much space, or else their own size.
+    /// The size of the backup's files. The nodes do not compress their records better, so the values need at least that much space, or
+    /// else their own size.
     /// </summary>
     public long CompressedBytes { get; set; } = long.MaxValue;
 

@@ -73,7 +73,13 @@ internal sealed class RestoreChecks(RestoreOptions options, IReporter reporter, 
         }
 
         var target = await RestoreTarget.QueryAsync(cluster, config.Document, reporter.Warn, stop);
-        if (users is not null && await CheckUsersAsync(cluster, target, backup, users) is { } usersRefusal)
+        if (target.Level < FormatLevel.Oldest)
+        {
+            return new CheckResult.Failed(new RestoreRefusal.FormatLevelTooLow(
+                $"the cluster has format level {target.Level}: upgrade it first, or restore with the flotilla of its own release"));
+        }
+
+        if (users is not null && await CheckUsersAsync(cluster, backup, users) is { } usersRefusal)
         {
             return new CheckResult.Failed(usersRefusal);
         }
@@ -145,23 +151,12 @@ internal sealed class RestoreChecks(RestoreOptions options, IReporter reporter, 
     }
 
     /// <summary>Returns null if the cluster can accept the backup's users and quotas, and the operator confirms them.</summary>
-    private async Task<RestoreRefusal?> CheckUsersAsync(
-        IClusterTransport cluster, RestoreTarget target, VerifiedBackup backup, BackedUpUsers users)
+    private async Task<RestoreRefusal?> CheckUsersAsync(IClusterTransport cluster, VerifiedBackup backup, BackedUpUsers users)
     {
         // Listing the users fails if the cluster has no access control, or if the user who runs the restore may not manage users.
         if (!users.HasOnlySettings && await cluster.UsersAsync(stop) is { Document: null } failed)
         {
             return new RestoreRefusal.RequestFailed(failed.Outcome, failed.Error);
-        }
-
-        if (users.Count > 0 && target.LevelRefusal("a user of the backup", users.Level) is { } forUsers)
-        {
-            return new RestoreRefusal.FormatLevelTooLow(forUsers);
-        }
-
-        if (users.Quotas.Count > 0 && target.LevelRefusal("a quota of the backup", FormatLevel.Quotas) is { } forQuotas)
-        {
-            return new RestoreRefusal.FormatLevelTooLow(forQuotas);
         }
 
         return await options.ConfirmUsers(users, backup.Summary) ? null : new RestoreRefusal.UsersNotConfirmed();
@@ -174,10 +169,7 @@ internal sealed class RestoreChecks(RestoreOptions options, IReporter reporter, 
     {
         using var validator = new RecordValidator(target, options.Selection, time.UtcMs(), OnRecordRefused);
         var acceptsAll = validator.TryWithoutReading(backup.Extremes, backup.Cover);
-        if (target.Level >= FormatLevel.CompressedRecords)
-        {
-            target.Capacity.CompressedBytes = backup.File.BytesWithBases;
-        }
+        target.Capacity.CompressedBytes = backup.File.BytesWithBases;
 
         // The records may fit after all if some have expired, which only reading them shows.
         var lacksSpace = target.Capacity.Shortages.Any() || SmallQuotas(quotas, target).Any();

@@ -4,7 +4,6 @@ using Flotilla.Backup.Stores;
 using Flotilla.Backup.Transport;
 using Flotilla.Machines;
 using Flotilla.Node.Access;
-using Flotilla.Primitives;
 using Flotilla.Shards.State;
 using Flotilla.Wire.Backups;
 
@@ -134,13 +133,6 @@ internal sealed class RestoreRun(RestoreOptions options, IReporter reporter, Tim
     {
         if (setting is null)
         {
-            return null;
-        }
-
-        // Nodes of earlier releases lack the route. That must not keep the users from being restored.
-        if (plan.Target.LevelRefusal($"restoring notify-keyspace-events {setting}", FormatLevel.RestoredKeyspaceEvents) is { } refusal)
-        {
-            reporter.Warn(refusal);
             return null;
         }
 

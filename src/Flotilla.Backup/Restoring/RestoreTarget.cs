@@ -68,7 +68,7 @@ internal sealed class RestoreTarget
             }
             else
             {
-                warn($"--max-key and --max-value of {node.Id} are not checked: {answer.Error?.Message ?? "it runs an earlier release"}");
+                warn($"--max-key and --max-value of {node.Id} are not checked: {answer.Error?.Message ?? "it has not reported them"}");
             }
         }
 
@@ -113,13 +113,7 @@ internal sealed class RestoreTarget
     /// <summary>
     /// Returns null if the shard of a key can run Redis commands. Otherwise explains that it can't write <paramref name="what"/>.
     /// </summary>
-    public string? CommandRefusal(string what, ReadOnlySpan<byte> key)
-    {
-        if (_owners[KeySlot.Of(key)] is { Mode: "quorum" or "async" } shard)
-        {
-            return $"shard {shard.Id} is in mode {shard.Mode}, which can't write {what}: run flotilla mode raft";
-        }
-
-        return LevelRefusal(what, FormatLevel.Collections);
-    }
+    public string? CommandRefusal(string what, ReadOnlySpan<byte> key) => _owners[KeySlot.Of(key)] is { Mode: "quorum" or "async" } shard
+        ? $"shard {shard.Id} is in mode {shard.Mode}, which can't write {what}: run flotilla mode raft"
+        : null;
 }

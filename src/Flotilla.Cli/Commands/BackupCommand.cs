@@ -212,6 +212,12 @@ internal sealed class BackupCommand : CliCommand
             return CommonFlags.Explain(invocation, noTime.Outcome, noTime.Error);
         }
 
+        if (cluster.HasOldData)
+        {
+            shell.Tell($"flotilla: the cluster has format level {cluster.FormatLevel}: back it up with the flotilla of its own release");
+            return ExitCode.Failed;
+        }
+
         var run = new BackupRun(new ClientTransport(client), SourceOf(cluster), new BackupOutput(invocation), shell.Stop)
         {
             OnlyNode = NodeOf(invocation, cluster),
@@ -235,7 +241,6 @@ internal sealed class BackupCommand : CliCommand
         return new BackupSource(
             cluster.ClusterId,
             [.. cluster.Shards.Select(static shard => shard.Id)],
-            cluster.FormatLevel,
             ExpectedRecords: hasEveryShardAnswered ? cluster.Shards.Sum(static shard => shard.Keys) : 0,
             ExpectedBytes: Math.Max(cluster.Shards.Sum(static shard => shard.Bytes), cluster.LastBackup?.Bytes ?? 0));
     }

@@ -35,10 +35,6 @@ internal sealed class EvictionNotice(Invocation invocation, QuotasDocument befor
         return warning is null ? null : warning + await QueueWarningAsync(prefix, newQuota);
     }
 
-    /// <summary>Whether the total includes all records. Nodes before release 1.10.0 tell that only through their warnings.</summary>
-    internal static bool IsTotalExact(SizesDocument sizes) => sizes.TotalIsExact ?? sizes.Warnings.All(
-        static text => EarlierProblems.Recognize(new(StatusProblem.Warning, text)).Kind == EarlierProblems.IncompleteRows);
-
     // Jobs are records too, so eviction could lose them. Names a job queue that would be evictable after the change; empty if the search
     // finds none.
     private async Task<string> QueueWarningAsync(string prefix, Quota? newQuota)
@@ -139,7 +135,7 @@ internal sealed class EvictionNotice(Invocation invocation, QuotasDocument befor
         {
             Keys = Math.Max(0, (sizes?.Keys ?? 0) - nested.Sum(static quota => quota.Keys)),
             Bytes = Math.Max(0, (sizes?.Bytes ?? 0) - nested.Sum(static quota => quota.Bytes)),
-            Counted = seesAll && sizes is not null && IsTotalExact(sizes),
+            Counted = seesAll && sizes is { TotalIsExact: true },
         };
     }
 }

@@ -5,7 +5,6 @@ using Flotilla.Cli.Output;
 using Flotilla.Cli.Status;
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
-using Flotilla.Primitives;
 using Flotilla.Topology;
 
 namespace Flotilla.Cli.Commands;
@@ -73,14 +72,6 @@ internal sealed class RingCommand : CliCommand
         {
             Show(invocation, status);
             return ExitCode.Done;
-        }
-
-        if (status.Shards.Any(static shard => (shard.FormatLevel ?? FormatLevel.First) < FormatLevel.Ring))
-        {
-            await invocation.Shell.Err.WriteLineAsync(
-                "refused: earlier releases can still take part in this cluster, and they support only the old ring. "
-                + "Finish the upgrade first: flotilla upgrade finish");
-            return ExitCode.Failed;
         }
 
         var outlook = await RingOutlook.CollectAsync(client, status, invocation.Shell.Stop);

@@ -7,6 +7,7 @@ using Flotilla.Contracts.Http;
 using Flotilla.Primitives;
 using Flotilla.Redis;
 using Flotilla.Server;
+using Flotilla.Wire.Peers;
 
 namespace Flotilla.Cli.Commands;
 
@@ -61,7 +62,7 @@ internal sealed class UpgradeCommand : CliCommand
     /// <summary>Lists the existing records that become part of Redis databases when the upgrade is finished.</summary>
     private static async Task WarnOfDatabaseKeysAsync(Shell shell, FlotillaClient client, IReadOnlyList<ShardDocument> shards)
     {
-        if (shards.Count == 0 || shards.Any(static shard => shard.FormatLevel >= FormatLevel.RedisDatabases))
+        if (shards.Count == 0 || shards.Any(static shard => shard.FormatLevel >= ReplayRule.RedisDatabases))
         {
             return;
         }
@@ -140,11 +141,14 @@ internal sealed class UpgradeCommand : CliCommand
             shell.Err.WriteLine(line);
         }
 
-        if (status.Upgrade?.Newest >= FormatLevel.RedisDatabases)
+        if (status.Shards.Count > 0 && status.Shards.All(static shard => (shard.FormatLevel ?? FormatLevel.First) < FormatLevel.Oldest))
         {
-            await WarnOfDatabaseKeysAsync(shell, client, status.Shards);
+            shell.Err.WriteLine(
+                $"Release {Release.Own} serves from format level {Text(FormatLevel.Oldest)} on. Either stop all nodes, and then start them "
+                + $"with it, which converts their data. Or first upgrade to {Release.NameOfPrevious}, and finish that upgrade.");
         }
 
+        await WarnOfDatabaseKeysAsync(shell, client, status.Shards);
         return ExitCode.Done;
     }
 

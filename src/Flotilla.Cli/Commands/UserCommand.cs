@@ -207,12 +207,6 @@ internal sealed class UserCommand : CliCommand
             invocation.Shell.Out.WriteLine(Printable.Field($"{user.Name}: {ShowPermissions(user.Rights)}{more}"));
         }
 
-        if (given is not null && user.RedisDatabase is null)
-        {
-            await invocation.Shell.Err.WriteLineAsync("The database is not set, because that node runs an earlier release: upgrade first.");
-            return ExitCode.Failed;
-        }
-
         return ExitCode.Done;
     }
 
@@ -244,14 +238,6 @@ internal sealed class UserCommand : CliCommand
         await invocation.Shell.Err.WriteLineAsync(
             $"{path ?? "This"} is a new token of {name}, and is never shown again. Programs send it as Authorization: Bearer TOKEN, "
             + $"and flotilla with --token-file. {(token.Ends is { } end ? $"It expires at {end}. " : "")}Earlier tokens stay valid.");
-        if (invocation.Has(Ttl) && token.Ends is null)
-        {
-            await invocation.Shell.Err.WriteLineAsync(
-                $"It never expires, because that node runs an earlier release: "
-                    + $"run flotilla user revoke {name}, and try again after the upgrade.");
-            return ExitCode.Failed;
-        }
-
         return ExitCode.Done;
     }
 

@@ -108,7 +108,7 @@ internal static class ClusterChecks
     {
         if (backup is null)
         {
-            return Unchecked("backup", "The node that was asked can't tell: it has just started, or is of an earlier release.");
+            return Unchecked("backup", "The node that was asked can't tell: it has just started.");
         }
 
         if (backup.AgeMs is not { } ageMs)

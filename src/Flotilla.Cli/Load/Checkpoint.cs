@@ -18,13 +18,13 @@ internal sealed record Checkpoint(long Line, long Records, uint? Digest = null, 
     private const int FingerprintBytes = 64 << 10;
 
     /// <summary>
-    /// Used up to release 1.3.0 instead of <see cref="Digest"/>: SHA-256 of the file's first bytes, at most 64 KiB and at most
+    /// Old checkpoint files have this instead of <see cref="Digest"/>: SHA-256 of the file's first bytes, at most 64 KiB and at most
     /// <see cref="Offset"/>. Empty for standard input.
     /// </summary>
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
     public string? Fingerprint { get; init; }
 
-    /// <summary>Used up to release 1.3.0: the number of bytes that are done.</summary>
+    /// <summary>Only in old checkpoint files: the number of bytes that are done.</summary>
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
     public long Offset { get; init; }
 

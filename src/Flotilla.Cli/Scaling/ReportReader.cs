@@ -108,7 +108,7 @@ internal sealed class ReportReader(ReportSection report)
     }
 
     /// <summary>
-    /// One sample of a time series for the whole cluster; 0 if it is unknown, or if nodes of an earlier release do not report it.
+    /// One sample of a time series for the whole cluster; 0 if it is unknown.
     /// </summary>
     private double TotalOf(string field, int at) => report.Past.Total.TryGetValue(field, out var series) ? series[at] ?? 0 : 0;
 }

@@ -2,6 +2,7 @@ using Flotilla.Client;
 using Flotilla.Contracts.Http;
 using Flotilla.Server;
 using Flotilla.Server.Status;
+using System.Text.Json.Serialization;
 
 namespace Flotilla.Cli.Status;
 
@@ -19,6 +20,10 @@ internal sealed record ClusterOverview(
 {
     /// <summary>The lowest format level of a shard's log: see <c>flotilla upgrade</c>.</summary>
     public int FormatLevel { get; init; }
+
+    /// <summary>Whether a shard with slots is below the format level at which this release serves.</summary>
+    [JsonIgnore]
+    public bool HasOldData { get; init; }
 
     /// <summary>What is wrong with the cluster and its processes, by what all of them say.</summary>
     public IReadOnlyList<StatusProblem> Problems { get; init; } = [];
@@ -80,6 +85,7 @@ internal sealed record ClusterOverview(
             new ClusterOverview(cluster.Node, cluster.Router, cluster.ClusterId, cluster.TopologyAgeMs, nodes, shards, warnings)
             {
                 FormatLevel = cluster.Shards.Select(static shard => shard.FormatLevel ?? 1).DefaultIfEmpty(1).Min(),
+                HasOldData = cluster.Shards.Any(Conversion.IsNeededBy),
                 Status = cluster,
                 LastBackup = cluster.LastBackup,
                 Placement = cluster.Placement,
@@ -128,7 +134,7 @@ internal sealed record ClusterOverview(
         };
 
         // The problems that the processes report themselves. The queried process is added unless it has also answered as a node.
-        var reported = answers.SelectMany(static a => ReportedBy(a.Raft?.Problems, a.Raft?.Warnings));
+        var reported = answers.SelectMany(static a => a.Raft?.Problems ?? []);
         if (!answers.Any(a => a.Raft?.Node == cluster.Node))
         {
             reported = reported.Concat(ClusterProblems.WarningsOf(cluster));
@@ -153,10 +159,6 @@ internal sealed record ClusterOverview(
         var replicas = answers.SelectMany(static a => a.Raft?.Shards ?? []);
         return ClusterProblems.Of(corrected, replicas, reported, unheard);
     }
-
-    // Earlier releases report only warnings, without suggested commands.
-    private static IEnumerable<StatusProblem> ReportedBy(IReadOnlyList<StatusProblem>? problems, IReadOnlyList<string>? warnings) =>
-        problems ?? (warnings ?? []).Select(static text => new StatusProblem(StatusProblem.Warning, text));
 
     // Ignore a removed replica: its data is still on the node, but it belongs to no shard.
     private static bool IsMember(ReplicaDocument replica) => replica.Role is not "removed";

@@ -21,8 +21,7 @@ internal static class LastBackup
         var result = await client.CompleteBackupAsync(backup, bytes, series, replaces, shell.Stop);
         if (result.Outcome != CallOutcome.Ok)
         {
-            var reason = result.Error is { Status: 405 } ? "the node that was asked runs an earlier release"
-                : $"{result.Error?.Message.TrimEnd('.')}. flotilla status lists the cluster's problems";
+            var reason = $"{result.Error?.Message.TrimEnd('.')}. flotilla status lists the cluster's problems";
             shell.Tell($"flotilla: warning: the backup is complete, but status and alerts may not show it: {reason}");
             if (series is not null)
             {

@@ -211,8 +211,8 @@ public sealed record StatusProblem(string Level, string Text, string? Command = 
     public string? Check { get; init; }
 
     /// <summary>
-    /// Gets the kind of the problem, which is one of <see cref="StatusKinds"/>; null before release 1.10.0. Programs should test the kind,
-    /// because <see cref="Text"/> can change in any release.
+    /// Gets the kind of the problem, which is one of <see cref="StatusKinds"/>. Programs should test the kind, because
+    /// <see cref="Text"/> can change in any release.
     /// </summary>
     public string? Kind { get; init; }
 
@@ -246,18 +246,16 @@ public sealed record RaftStatusDocument(string Node, IReadOnlyList<ReplicaDocume
     /// <summary>Gets the nodes that do not respond to this node; null if there are none.</summary>
     public IReadOnlyList<string>? Silent { get; init; }
 
-    /// <summary>Gets true if the responding node is stalled; otherwise null, as always before release 1.10.0.</summary>
+    /// <summary>Gets true if the responding node is stalled; otherwise null.</summary>
     public bool? Stalled { get; init; }
 
-    /// <summary>
-    /// Gets true if the responding node's disk is too full to store writes; otherwise null, as always before release 1.10.0.
-    /// </summary>
+    /// <summary>Gets true if the responding node's disk is too full to store writes; otherwise null.</summary>
     public bool? DiskFull { get; init; }
 
-    /// <summary>Gets the maximum key length that the responding process accepts, in bytes; null before release 1.9.0.</summary>
+    /// <summary>Gets the maximum key length that the responding process accepts, in bytes.</summary>
     public int? MaxKeyBytes { get; init; }
 
-    /// <summary>Gets the maximum value length that the responding process accepts, in bytes; null before release 1.9.0.</summary>
+    /// <summary>Gets the maximum value length that the responding process accepts, in bytes.</summary>
     public int? MaxValueBytes { get; init; }
 
     /// <summary>Gets the working memory of the responding node.</summary>
@@ -270,7 +268,7 @@ public sealed record RaftStatusDocument(string Node, IReadOnlyList<ReplicaDocume
 /// </summary>
 public sealed record MemoryDocument(long Used, long Budget)
 {
-    /// <summary>Gets the node's disk and cache usage; null for older releases that keep all records in memory.</summary>
+    /// <summary>Gets the node's disk and cache usage.</summary>
     public StorageDocument? Storage { get; init; }
 }
 

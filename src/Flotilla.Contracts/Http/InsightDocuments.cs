@@ -80,7 +80,7 @@ public sealed record SlowRequest(string Command, long Micros, ClientDocument Cli
 public sealed record SizesDocument(
     long Keys, long Bytes, IReadOnlyList<PrefixSize> Prefixes, IReadOnlyList<KeySize> Largest, IReadOnlyList<string> Warnings)
 {
-    /// <summary>Gets whether <see cref="Keys"/> and <see cref="Bytes"/> include all records; null before release 1.10.0.</summary>
+    /// <summary>Gets whether <see cref="Keys"/> and <see cref="Bytes"/> include all records.</summary>
     public bool? TotalIsExact { get; init; }
 }
 

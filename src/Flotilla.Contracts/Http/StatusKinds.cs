@@ -54,6 +54,9 @@ public static class StatusKinds
     /// <summary>A shard's time differs from the clocks of the nodes.</summary>
     public const string ShardTimeSkew = "shard_time_skew";
 
+    /// <summary>A shard serves no requests, because its data is being converted from an old format level.</summary>
+    public const string Converting = "converting";
+
     /// <summary>The nodes run different releases.</summary>
     public const string MixedReleases = "mixed_releases";
 

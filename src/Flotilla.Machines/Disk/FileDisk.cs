@@ -43,7 +43,7 @@ public sealed class FileDisk : IDirectory
     public IDirectory Folder(string name) => new FileDisk(PathOf(name));
 
     /// <inheritdoc/>
-    public IRecordDisk OpenRecords(bool compresses) => new RocksDisk(PathOf(""), HeapLimit.Plan.RocksDb, compresses);
+    public IRecordDisk OpenRecords() => new RocksDisk(PathOf(""), HeapLimit.Plan.RocksDb);
 
     /// <inheritdoc/>
     public void MoveFolder(string name, string into) => Guarded((From: PathOf(name), To: Path.Combine(_root, into, name)), static paths =>

@@ -13,9 +13,8 @@ public interface IDirectory : IDisk
     IDirectory Folder(string name);
 
     /// <summary>Opens the sorted key-value store whose files are in this directory, or creates an empty one.</summary>
-    /// <param name="compresses">The first value of <see cref="IRecordDisk.Compresses"/>.</param>
     /// <exception cref="DamagedRecordsException">A file is damaged or missing.</exception>
-    IRecordDisk OpenRecords(bool compresses);
+    IRecordDisk OpenRecords();
 
     /// <summary>Moves a folder into another one. Does nothing if it is missing here, or already there.</summary>
     void MoveFolder(string name, string into);

@@ -13,9 +13,6 @@ public interface IRecordDisk : IDiskView
     /// <summary>The total size of the store's files.</summary>
     long Bytes { get; }
 
-    /// <summary>Whether new files are compressed. A change takes effect at the next commit. Does not block.</summary>
-    bool Compresses { get; set; }
-
     /// <summary>The free space that others need. Compactions run lazily or in parallel only with ample space beyond it.</summary>
     long ReservedBytes { get; set; }
 

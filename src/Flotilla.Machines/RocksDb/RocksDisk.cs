@@ -44,10 +44,9 @@ public sealed partial class RocksDisk : IRecordDisk
     /// <summary>Opens the database in a folder, or creates it.</summary>
     /// <param name="folder">The folder.</param>
     /// <param name="cacheBytes">The memory for blocks, indexes and filters. It is outside the heap.</param>
-    /// <param name="compresses">The first value of <see cref="Compresses"/>, because compactions may begin at once.</param>
     /// <exception cref="DamagedRecordsException">A file is damaged or missing.</exception>
-    public RocksDisk(string folder, long cacheBytes, bool compresses)
-        : this(folder, new RocksSettings(cacheBytes, compresses, IsLazy: true))
+    public RocksDisk(string folder, long cacheBytes)
+        : this(folder, new RocksSettings(cacheBytes, IsLazy: true))
     {
     }
 
@@ -56,7 +55,6 @@ public sealed partial class RocksDisk : IRecordDisk
         _folder = folder;
         _files = new FileDisk(folder);
         ManifestCheck.Run(folder, _files);
-        Compresses = settings.Compresses;
         _settings = settings.ForSpace(_files.FreeBytes, MeasureFiles());
         nint error = 0;
         Rocks.ParseOptions(_options, _settings.Text, _options, ref error);
@@ -81,9 +79,6 @@ public sealed partial class RocksDisk : IRecordDisk
 
     /// <inheritdoc/>
     public long Bytes => Property("rocksdb.total-sst-files-size");
-
-    /// <inheritdoc/>
-    public bool Compresses { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
     /// <inheritdoc/>
     public long ReservedBytes { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
@@ -186,7 +181,7 @@ public sealed partial class RocksDisk : IRecordDisk
             throw new IOException($"An earlier commit has failed. {_failure.Message}", _failure);
         }
 
-        var settings = _settings.ForSpace(_files.FreeBytes - ReservedBytes, Bytes, _largestNewFileBytes) with { Compresses = Compresses };
+        var settings = _settings.ForSpace(_files.FreeBytes - ReservedBytes, Bytes, _largestNewFileBytes);
         Apply(settings);
         var files = new CommitFiles(_folder, settings);
         try

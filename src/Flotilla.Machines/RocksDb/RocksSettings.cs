@@ -4,10 +4,11 @@ namespace Flotilla.Machines.RocksDb;
 
 /// <summary>The options of a node's RocksDB (docs/internals/storage.md#compaction).</summary>
 /// <param name="CacheBytes">The size of the block cache. It also stands for the size of the node.</param>
-/// <param name="Compresses">Whether new files are compressed.</param>
 /// <param name="IsLazy">Whether compactions are rarer and larger, so that they write less in total but need more disk space.</param>
-internal sealed record RocksSettings(long CacheBytes, bool Compresses, bool IsLazy)
+internal sealed record RocksSettings(long CacheBytes, bool IsLazy)
 {
+    private const string Compression = "kZSTD";
+
     private const int PlentyOfDescriptors = 100_000;
     private const int MaxThreads = 8;
     private const long CacheBytesPerThread = 8 << 20;
@@ -112,8 +113,6 @@ internal sealed record RocksSettings(long CacheBytes, bool Compresses, bool IsLa
     private long FirstLevelBytes => Math.Clamp(3 * CacheBytes, 32 << 20, 256 << 20);
 
     private long LazyFirstLevelBytes { get; init; }
-
-    private string Compression => Compresses ? "kZSTD" : "kNoCompression";
 
     // With auto_skip, RocksDB tries only samples of the blocks while these do not shrink. A compaction may then expand a few blocks, so
     // this needs ample space.

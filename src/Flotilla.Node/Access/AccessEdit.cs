@@ -9,21 +9,17 @@ namespace Flotilla.Node.Access;
 /// <summary>
 /// Builds one change to the users, their permissions and the cluster-wide settings that are stored with them.
 /// <para>This data is divided into JSON documents, called pages, so that a change need not rewrite all of it. A user belongs to the page
-/// that its name selects. Page 0 also has the settings, and the users that were stored before the format level allowed several pages; such
+/// that its name selects. Page 0 also has the settings, and the users that were stored before there were several pages; such
 /// a user moves to its own page when it is changed. Each page that a change touches is replaced as a whole.</para>
 /// </summary>
 /// <param name="rules">The version that the change is based on.</param>
-/// <param name="hasPages">The cluster's format level allows several pages. Otherwise everything is in page 0.</param>
-internal sealed class AccessEdit(AccessRules rules, bool hasPages)
+internal sealed class AccessEdit(AccessRules rules)
 {
     /// <summary>The maximum size of all users together, including space for a second token each: about 10,000 users.</summary>
     public const int MaxBytes = 2 << 20;
 
     private readonly SortedDictionary<int, AccessDocument> _changed = [];
     private bool _checksCapacity = true; // False for changes that must succeed even if the users fill their space.
-
-    /// <summary>Whether the format level allows tokens that expire and the revocation of certificates.</summary>
-    public bool HasPages => hasPages;
 
     /// <summary>The quotas before this change.</summary>
     public QuotaTable Quotas => rules.Quotas;
@@ -32,12 +28,12 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
     public string? BootstrapId => rules.BootstrapId;
 
     /// <summary>A user, or null.</summary>
-    public StoredUser? Find(string name) => UserIn(PageFor(name), name) ?? UserIn(0, name);
+    public StoredUser? Find(string name) => UserIn(AccessPages.NumberFor(name), name) ?? UserIn(0, name);
 
     /// <summary>Adds a user or replaces the one of this name.</summary>
     public void Put(StoredUser user)
     {
-        var page = PageFor(user.Name);
+        var page = AccessPages.NumberFor(user.Name);
         var users = this[page].Users;
         var exists = UserIn(page, user.Name) is not null;
         this[page] = this[page] with
@@ -54,7 +50,7 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
     public void Remove(string name)
     {
         // The page is written even if it lacks the user. Only the log can tell whether this process has missed the user's creation.
-        var page = PageFor(name);
+        var page = AccessPages.NumberFor(name);
         _changed.TryAdd(page, this[page]);
         RemoveFrom(page, name);
         RemoveFrom(0, name);
@@ -63,7 +59,7 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
     /// <summary>Lets a node get replicas. If the node was removed, its certificates are accepted again, unless they are revoked.</summary>
     public void Admit(string node)
     {
-        var page = PageFor(node);
+        var page = AccessPages.NumberFor(node);
         if (!rules.Admits(node))
         {
             this[page] = this[page] with { Nodes = [.. this[page].Nodes, node] };
@@ -78,7 +74,7 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
     /// <summary>Records that a node is removed at a time, in milliseconds since 1970.</summary>
     public void NoteRemoval(string node, long atMs)
     {
-        var page = PageFor(node);
+        var page = AccessPages.NumberFor(node);
         var removed = new Dictionary<string, long>(this[page].Removed ?? FrozenDictionary<string, long>.Empty, StringComparer.Ordinal)
         {
             [node] = atMs,
@@ -97,7 +93,7 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
     /// </param>
     public void Revoke(string identity, string name, long untilMs, bool isNow = false)
     {
-        var page = PageFor(name);
+        var page = AccessPages.NumberFor(name);
         var revoked = new Dictionary<string, long>(this[page].Revoked ?? FrozenDictionary<string, long>.Empty, StringComparer.Ordinal);
         revoked[identity] = isNow ? untilMs : Math.Max(untilMs, revoked.GetValueOrDefault(identity));
         this[page] = this[page] with { Revoked = revoked };
@@ -133,26 +129,17 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
                 ChangeCode.Refused, [],
                 "This is the last user with the admin permission, which is needed to manage users. Grant it to another user first.");
         }
-        else if (Array.Exists(pages, page => page.Content.Length > MaxPageBytes) || (_checksCapacity && !HasCapacity(pages)))
+        else if (Array.Exists(pages, static page => page.Content.Length > AccessPage.MaxContentBytes)
+            || (_checksCapacity && !HasCapacity(pages)))
         {
             refusal = new ChangeAnswer(
                 ChangeCode.Refused, [],
-                $"All users and their permissions together may take {MaxTotalBytes >> 10} KiB, including space for a "
-                    + $"second token of each. Nothing was changed: remove users or permissions first"
-                    + (hasPages ? "." : ", or finish the upgrade."));
-        }
-
-        if (!hasPages)
-        {
-            return pages[0].Content;
+                $"All users and their permissions together may take {MaxBytes >> 10} KiB, including space for a "
+                    + "second token of each. Nothing was changed: remove users or permissions first.");
         }
 
         return AccessPages.Write([.. pages.Select(page => AccessPage.Of(page.Number, NextVersionOf(page.Number), page.Content))]);
     }
-
-    private int MaxTotalBytes => hasPages ? MaxBytes : DescriptorCodec.MaxAccess;
-
-    private int MaxPageBytes => hasPages ? AccessPage.MaxContentBytes : DescriptorCodec.MaxAccess;
 
     private bool HasAdmin =>
         _changed.Values.Any(static page => page.Users.Any(static user => user.Rights.Contains("admin", StringComparer.Ordinal)))
@@ -167,7 +154,7 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
         {
             var pageBytesBefore = rules[number].NeededBytes;
             var pageBytesAfter = UserPage.NeededBytesOf(this[number], content.Length);
-            if (pageBytesAfter > pageBytesBefore && pageBytesAfter > MaxPageBytes)
+            if (pageBytesAfter > pageBytesBefore && pageBytesAfter > AccessPage.MaxContentBytes)
             {
                 return false;
             }
@@ -182,7 +169,7 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
         }
 
         var totalBefore = Enumerable.Range(0, AccessPages.Count).Sum(number => rules[number].NeededBytes);
-        return totalBefore - changedBytesBefore + changedBytesAfter <= MaxTotalBytes;
+        return totalBefore - changedBytesBefore + changedBytesAfter <= MaxBytes;
     }
 
     // A page as this change has left it so far. Setting a page marks it as changed.
@@ -193,8 +180,6 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
     }
 
     private ulong NextVersionOf(int page) => (rules.State.Pages[page]?.Version ?? 0) + 1;
-
-    private int PageFor(string name) => hasPages ? AccessPages.NumberFor(name) : 0;
 
     private StoredUser? UserIn(int page, string name) => this[page].Users.FirstOrDefault(user => user.Name == name);
 

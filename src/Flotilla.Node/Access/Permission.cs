@@ -47,9 +47,6 @@ public sealed class Permission
     /// <summary>The prefix of the keys or channels that the permission covers; empty for all, and for cluster-wide permissions.</summary>
     public string Prefix { get; }
 
-    /// <summary>Whether releases before format level 8 would skip this permission, and so give its user all channels.</summary>
-    public bool NeedsUpgrade => Kind is PermissionKind.Backup or PermissionKind.Channels or PermissionKind.NoChannels;
-
     /// <summary>The prefix as the bytes of keys.</summary>
     internal ReadOnlyMemory<byte> PrefixBytes => _prefix;
 

@@ -34,7 +34,6 @@ internal static class SecurityWarnings
             {
                 var isValid = timeLeft > TimeSpan.Zero;
 
-                // Release 1.9.0 looks for " certificate" in this text: keep it (PinnedPhraseTests).
                 var warning = Warning(
                     StatusKinds.Certificate,
                     $"its certificate {(isValid ? "expires" : "expired")} on {expiry.UtcDateTime:yyyy-MM-dd HH:mm} UTC"
@@ -47,7 +46,6 @@ internal static class SecurityWarnings
         // All processes have the same CA. Identical wording lets the cluster's list of problems show the warning once.
         if (credentials?.Recent.AuthorityExpires is { } caExpiry && caExpiry - Machine.Current.GetUtcNow() < WarnBeforeCaExpiry)
         {
-            // Release 1.9.0 looks for " certificate" in this text: keep it (PinnedPhraseTests).
             yield return new(
                 StatusProblem.Warning,
                 $"the CA is valid only until {caExpiry.UtcDateTime:yyyy-MM-dd HH:mm} UTC. Replace it, and all certificates "
@@ -57,7 +55,6 @@ internal static class SecurityWarnings
 
         if (credentials?.Problem is { } problem)
         {
-            // Release 1.9.0 looks for " certificate" in this text: keep it (PinnedPhraseTests).
             yield return Warning(
                 StatusKinds.Certificate, $"its certificate files can't be used now, so the earlier ones stay in use: {problem}");
         }

@@ -89,11 +89,11 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
         var token = $"{name}.{Base64Url.EncodeToString(Machine.Current.Secret(SecretBytes))}";
         var now = Now;
         ChangeAnswer? refusal = null;
-        var change = await ChangeAsync(name, timeout, (edit, user) =>
+        var change = await ChangeAsync(name, timeout, (_, user) =>
         {
             var valid = UnexpiredTokens(user).ToArray();
-            refusal = RefusalOfNewToken(edit, name, life, valid.Length);
-            var made = new StoredToken(StoredToken.HashOf(token), edit.HasPages ? now : null, now + life);
+            refusal = RefusalOfNewToken(name, valid.Length);
+            var made = new StoredToken(StoredToken.HashOf(token), now, now + life);
             return refusal is null ? user! with { Tokens = [.. valid, made.ToString()] } : user;
         }, mustExist: true);
         if (refusal is not null)
@@ -104,17 +104,9 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
         return change.User is not null && change.Answer.Code == ChangeCode.Done ? change with { Token = token } : change;
     }
 
-    private static ChangeAnswer? RefusalOfNewToken(AccessEdit edit, string name, TimeSpan? life, int validTokens)
-    {
-        if (!edit.HasPages && life is not null)
-        {
-            return NeedsUpgrade("tokens that expire");
-        }
-
-        return validTokens >= MaxTokens
-            ? new(ChangeCode.Refused, [], $"{name} has {MaxTokens} valid tokens already: revoke the earlier ones first.")
-            : null;
-    }
+    private static ChangeAnswer? RefusalOfNewToken(string name, int validTokens) => validTokens >= MaxTokens
+        ? new(ChangeCode.Refused, [], $"{name} has {MaxTokens} valid tokens already: revoke the earlier ones first.")
+        : null;
 
     /// <summary>Revokes the tokens of a user.</summary>
     /// <param name="name">The user.</param>
@@ -264,11 +256,6 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
         var until = Revocations.Until(Now);
         var answer = await ReplaceAsync(timeout, edit =>
         {
-            if (!edit.HasPages)
-            {
-                return NeedsUpgrade("revoked certificates");
-            }
-
             foreach (var identity in identities)
             {
                 edit.Revoke(identity.ToString(), identity.Name, until.ToUnixTimeMilliseconds(), isNow: true);
@@ -295,18 +282,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
         foreach (var user in backup.Users ?? [])
         {
             string[] valid = [.. (user.Tokens ?? []).Where(text => StoredToken.Parse(text)?.IsValidAt(Now) == true)];
-            // Only the newer form of a stored token, with its times, contains spaces.
-            if (!edit.HasPages && Array.Exists(valid, static text => text.Contains(' ', StringComparison.Ordinal)))
-            {
-                return NeedsUpgrade("tokens that expire");
-            }
-
             edit.Put(new StoredUser { Name = user.Name, Rights = user.Rights, Tokens = valid, RedisDatabase = user.RedisDatabase });
-        }
-
-        if (!edit.HasPages && backup.Revoked is { Count: > 0 })
-        {
-            return NeedsUpgrade("revoked certificates");
         }
 
         foreach (var (identity, untilMs) in backup.Revoked ?? FrozenDictionary<string, long>.Empty)
@@ -379,23 +355,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     }
 
     /// <summary>Why no certificate can be revoked yet; null if it can.</summary>
-    public ChangeAnswer? RefusalToRevoke
-    {
-        get
-        {
-            if (!access.State.IsKnown)
-            {
-                return UsersNotKnown;
-            }
-
-            return access.HasPages ? null : NeedsUpgrade("revoked certificates");
-        }
-    }
-
-    /// <summary>The refusal for a feature that earlier releases would ignore, and that must therefore wait for the upgrade.</summary>
-    public static ChangeAnswer NeedsUpgrade(string what) => new(
-        ChangeCode.NeedsUpgrade, [],
-        $"Nodes of earlier releases don't support {what}: finish the upgrade first, with flotilla upgrade finish. Nothing was changed.");
+    public ChangeAnswer? RefusalToRevoke => access.State.IsKnown ? null : UsersNotKnown;
 
     private async Task<UserChange> ChangeAsync(
         string name, TimeSpan timeout, Func<AccessEdit, StoredUser?, StoredUser?> change, bool mustExist = false)
@@ -456,7 +416,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
                     ChangeCode.NotReady, [], "Other changes of users took too long, and nothing was changed: try again.");
             }
 
-            var edit = new AccessEdit(AccessRules.Of(state), access.HasPages);
+            var edit = new AccessEdit(AccessRules.Of(state));
             if (fillEdit(edit) is { } refusalOfEdit)
             {
                 return refusalOfEdit;

@@ -101,8 +101,11 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
     /// <summary>The nodes' addresses.</summary>
     public IReadOnlyDictionary<NodeId, NodeAddresses> Nodes => Volatile.Read(ref _nodes);
 
-    /// <summary>The highest format level of the shards (docs/operate/upgrade.md).</summary>
-    public int Level => Table.Shards.Select(static route => route.Members.Level).DefaultIfEmpty(FormatLevel.First).Max();
+    /// <summary>
+    /// The highest format level of the shards (docs/operate/upgrade.md). Shards that are being converted count as converted, so that no
+    /// process of an old release is let in meanwhile.
+    /// </summary>
+    public int Level => Table.Shards.Select(static route => route.Members.Level).Append(FormatLevel.Oldest).Max();
 
     /// <summary>Publishes a new table, and wakes the requests that wait on a route that the table no longer has.</summary>
     public void Publish(RoutingTable table)
@@ -220,7 +223,7 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
         return hasNewAddress;
     }
 
-    /// <summary>Whether this or another node has begun a graceful shutdown. Releases before 1.10.0 do not say.</summary>
+    /// <summary>Whether this or another node has begun a graceful shutdown.</summary>
     public bool IsShuttingDown(NodeId node) => node == Self
         ? (Volatile.Read(ref _ownAvoidanceReasons) & (int)AvoidanceReason.Leaves) != 0
         : Volatile.Read(ref _shuttingDown).Contains(node);
@@ -265,8 +268,7 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
     public bool PlacesReplicasAt(NodeId node)
     {
         var others = Table.Shards.SelectMany(static route => route.Voters).Where(voter => voter != node).Distinct().ToList();
-        return Level >= FormatLevel.Placement
-            && ZoneOf(node) is not null
+        return ZoneOf(node) is not null
             && others.Exists(voter => ZoneOf(voter) is not null)
             && !others.Exists(voter => TraitsOf(voter) is { Zone: null });
     }

@@ -1,5 +1,4 @@
 using Flotilla.Node.Network;
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Drivers.Placement;
 using Flotilla.Shards.Hosting.Memory;
@@ -59,7 +58,7 @@ internal sealed class FleetSurvey(
         cluster.Nodes.Keys.Where(node => cluster.TraitsOf(node) is not null).Select(NodeOf), [.. cluster.Table.Shards.Select(Of)])
     {
         Replicas = Replicas ?? 0,
-        AutoBalances = cluster.Level >= FormatLevel.Placement && cluster.Access.State.IsKnown && !IsPaused(),
+        AutoBalances = cluster.Access.State.IsKnown && !IsPaused(),
     };
 
     /// <summary>A shard's membership according to the routing table.</summary>

@@ -1,5 +1,4 @@
 using Flotilla.Node.Network;
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Requests;
 using Flotilla.Topology;
@@ -47,8 +46,6 @@ internal sealed class InsightCalls(PeerCalls calls, PeerTransport transport, ILo
 
     private sealed record Request(ReadOnlyMemory<byte> Question) : IPeerRequest<Reply>
     {
-        public int Level => FormatLevel.Transactions;
-
         public CallRequest Encode(ShardId shard, int timeoutMs) => CallRequest.Inquiry(0, shard, timeoutMs, Question);
 
         public Reply DecodeReply(in CallReply reply) => new(reply.Result.Value);

@@ -4,7 +4,6 @@ using Flotilla.Machines.Sockets;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Network;
 using Flotilla.Node.Replicas.Loops;
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.Requests.Batches;
@@ -66,7 +65,7 @@ internal sealed class ShardProbes : IShardProbes
     {
         if (_cluster.Table.Of(slot) is not { } route)
         {
-            return new ShardCapabilities(FormatLevel.RedisCommands, ShardReplication.Log); // The slot's owner is not known yet.
+            return ShardCapabilities.Minimal; // The slot's owner is not known yet.
         }
 
         var usesRegisters = route.Facts is { IsOpen: true } or { Mode: ShardMode.Quorum or ShardMode.Async };

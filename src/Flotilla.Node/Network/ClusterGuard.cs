@@ -9,7 +9,7 @@ namespace Flotilla.Node.Network;
 /// Keeps the processes of other clusters out, and remembers the contacts with them for <c>status</c>. All that processes exchange travels
 /// on their peer connections, so this one check in the handshake covers Raft, gossip, placement and forwarded requests. Thread-safe.
 /// <para>Two ids are compared. Clusters that an earlier release bootstrapped separately can have the same cluster id, so each is assigned a
-/// bootstrap id when its upgrade is finished. The id is 0 until a process learns it, and in newer clusters, which need none.</para>
+/// bootstrap id after its conversion. The id is 0 until a process learns it, and in newer clusters, which need none.</para>
 /// </summary>
 internal sealed class ClusterGuard
 {
@@ -27,7 +27,7 @@ internal sealed class ClusterGuard
     public Func<NodeId, Incarnation> DirectoryOf { get; set; } = static _ => default;
 
     /// <summary>The cluster's format level, as far as this process knows it.</summary>
-    public Func<int> Level { get; set; } = static () => FormatLevel.First;
+    public Func<int> Level { get; set; } = static () => FormatLevel.Oldest;
 
     /// <summary>
     /// The node from whose status a router learned of the cluster. A router takes its bootstrap id only from this node, since a second
@@ -100,7 +100,7 @@ internal sealed class ClusterGuard
         // A node without a bootstrap id may be a member whose data directory this process has not heard of yet, so it may try again.
         if (remote.AssignedBootstrapId == 0 && DirectoryOf(remote.Node).IsNone)
         {
-            throw remote.Release.RefusalAt(Math.Max(Level(), FormatLevel.BootstrapIds)) is { } refusal
+            throw remote.Release.RefusalAt(Level()) is { } refusal
                 ? new HandshakeException($"node {remote.Node} {refusal}")
                 : new NotYetException($"node {remote.Node} has no bootstrap id, and {self.Node} does not know its data directory yet");
         }

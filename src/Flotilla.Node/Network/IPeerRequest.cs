@@ -1,3 +1,4 @@
+using Flotilla.Primitives;
 using Flotilla.Topology;
 using Flotilla.Wire.Peers;
 
@@ -11,7 +12,7 @@ internal interface IPeerRequest<out TReply>
     /// <summary>
     /// The format level that the receiver must support. An earlier release does not know the request, and would close its stream.
     /// </summary>
-    int Level { get; }
+    int Level => FormatLevel.Oldest;
 
     /// <summary>Converts the request to its message on the wire.</summary>
     CallRequest Encode(ShardId shard, int timeoutMs);

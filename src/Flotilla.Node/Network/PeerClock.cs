@@ -32,7 +32,7 @@ internal sealed class PeerClock
     /// <summary>A ping is sent.</summary>
     public void Pinged(ClockReading now) => _pinged = now;
 
-    /// <summary>The answer to the last ping has arrived, with the other side's time. Earlier releases send 0.</summary>
+    /// <summary>The answer to the last ping has arrived, with the other side's time.</summary>
     public void Answered(ulong clockMs, ClockReading now)
     {
         if (clockMs is 0 or > MaxPlausibleMs)

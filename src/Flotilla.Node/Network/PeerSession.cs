@@ -191,7 +191,7 @@ internal sealed partial class PeerSession : IPublicationStream
         _wakeSender.Set();
     }
 
-    /// <summary>Requests the other side's report. Older releases do not answer.</summary>
+    /// <summary>Requests the other side's report.</summary>
     /// <param name="from">The start of the report's history, in Unix seconds; above 0.</param>
     public void RequestReport(long from) => QueueAndFlush((ulong)from, static (queue, from) => queue.RequestReport(from));
 
@@ -236,7 +236,7 @@ internal sealed partial class PeerSession : IPublicationStream
         return answered.IsCompleted;
     }
 
-    /// <summary>Sends a ping, which requests the other side's time. Earlier releases do not report it.</summary>
+    /// <summary>Sends a ping, which requests the other side's time.</summary>
     public void CompareClocks()
     {
         lock (_gate)

@@ -1,5 +1,4 @@
 using System.Buffers.Binary;
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Wire.Peers;
 
@@ -21,7 +20,6 @@ namespace Flotilla.Node.Network;
 /// <para>3. <b>A node that was given up gets no release.</b> When it is notified, or the stream ends or stays silent, it disconnects the
 /// subscribers of the held messages. So none of them sees a message too late, whatever the clocks and the network do.</para>
 /// <para>4. <b>A node that is not asked gets only a message's channel name</b>, and disconnects that channel's subscribers.</para>
-/// <para>Versions before 1.8.0 answer no questions. They get the messages at once, and their subscribers are not counted.</para>
 /// </remarks>
 internal sealed partial class PubSubBroadcast : IPubSubBroadcast, IAsyncDisposable
 {
@@ -124,7 +122,7 @@ internal sealed partial class PubSubBroadcast : IPubSubBroadcast, IAsyncDisposab
         Question? requested = null;
         lock (_sending)
         {
-            foreach (var stream in Receivers.Where(stream => !_isDisposed && CanAnswer(stream) && !_questions.IsBehind(stream)))
+            foreach (var stream in Receivers.Where(stream => !_isDisposed && !_questions.IsBehind(stream)))
             {
                 requested ??= Begin(holdsMessages: false);
                 _questions.Request(stream, requested, question);
@@ -201,9 +199,6 @@ internal sealed partial class PubSubBroadcast : IPubSubBroadcast, IAsyncDisposab
         done.ForEach(Finish);
     }
 
-    /// <summary>Whether the node's release answers questions.</summary>
-    private static bool CanAnswer(IPublicationStream stream) => stream.Remote.Release.Reads(FormatLevel.OrderedMessages);
-
     /// <summary>Subscribers may connect while the process still loads its data, long before this object exists.</summary>
     private static Instant ProcessStart() => NodeClock.Now.PlusMs(-Machine.Current.Uptime.TotalMilliseconds);
 
@@ -228,7 +223,7 @@ internal sealed partial class PubSubBroadcast : IPubSubBroadcast, IAsyncDisposab
             foreach (var stream in Receivers)
             {
                 var kind = PublicationKind.Message;
-                if (isInOrder && CanAnswer(stream))
+                if (isInOrder)
                 {
                     // A node that still owes an overdue answer is not asked, and gets only the channel names (rule 4).
                     kind = _questions.IsBehind(stream) ? PublicationKind.Skipped : PublicationKind.Held;

@@ -1,4 +1,3 @@
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Raft.Identity;
 using Flotilla.Wire.Peers;
@@ -29,7 +28,7 @@ namespace Flotilla.Node.Network;
 /// <para>6. A process that has lost all its streams was probably partitioned or frozen. It makes the report of rule 5 early, before it
 /// delivers its next message.</para>
 /// <para>Nothing is missing if a stream ends and the next one begins with the expected number; after a graceful shutdown, if the process's
-/// last number arrived and was the expected one; or from routers and earlier releases, which publish nothing.</para>
+/// last number arrived and was the expected one; or from routers, which publish nothing.</para>
 /// <para>A stream also begins with the time for which its process has published nothing. Subscribers newer than that have missed nothing
 /// from that node, so those that connect while this node is starting usually stay connected.</para>
 /// </remarks>
@@ -43,7 +42,7 @@ internal sealed class Publishers
     private Func<NodeId, bool>? _isGone;
 
     /// <summary>Whether a process sends and wants published messages.</summary>
-    public static bool TakesPart(Hello process) => !process.IsRouter && process.Release.Reads(FormatLevel.RedisCommands);
+    public static bool TakesPart(Hello process) => !process.IsRouter;
 
     /// <summary>A node that is expected has neither connected nor been reported.</summary>
     public bool ExpectsAny => _expected.Count > 0;

@@ -21,7 +21,6 @@ internal sealed class DivergedShards(ReplicaHost host, ILogger log) : PeriodicTa
         where shard.ReportsDivergence
         select new StatusProblem(
             StatusProblem.Bad,
-            // Release 1.9.0 looks for "replicas differ" in this text: keep it (PinnedPhraseTests).
             $"Shard {shard.Shard} takes no writes, since its replicas differ: the data on {string.Join(" and ", shard.Divergence!.One)} "
                 + $"differ from those on {string.Join(" and ", shard.Divergence.Other)}. Either side may be right, so reads may be wrong, "
                 + "and nothing was deleted. Export each side with flotilla backup FILE --node NAME, and choose. To keep a majority, remove "

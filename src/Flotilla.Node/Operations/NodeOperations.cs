@@ -86,7 +86,7 @@ internal sealed class NodeOperations : IAsyncDisposable
         // A cluster that an earlier release created has no bootstrap id yet.
         if (state.Flags.Bootstrap is null)
         {
-            _tasks.Add(new BootstrapIdKeeper(cluster, access, replicas.Host.Record, transport.Guard));
+            _tasks.Add(new BootstrapIdKeeper(access, replicas.Host.Record, transport.Guard));
         }
 
         if (options.ShardsPerNode is { } perNode)

@@ -40,7 +40,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     private readonly Action<Exception> _fail;
     private readonly DiskMonitor _disk;
     private readonly WalWriter _wal;
-    private readonly SnapshotWorker _snapshots;
+    private readonly RegisterCheckpointWriter _registerCheckpoints;
     private readonly OutgoingStreams _outgoing;
     private readonly IncomingStreams _incoming;
     private readonly HeardPulses _heard = new();
@@ -87,7 +87,6 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         var upkeep = new LogUpkeep(
             options.Wal.SegmentBytes,
             bytesPerGroup: options.Replica.SnapshotLogBytes / 8,
-            snapshotBytes: () => state.Snapshots.DiskBytes,
             freeBytes: () => _disk.FreeBytes);
         _wal = new WalWriter(state.Wal, fail, mayPrepare: () => _disk.HasSpaceFor(options.Wal.SegmentBytes), upkeep)
         {
@@ -95,7 +94,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         };
         state.Records.Disk.ReservedBytes = options.DiskReserveBytes;
         Records = new LocalRecords(state.Records, _disk, state.Obstacles, fail);
-        _snapshots = new SnapshotWorker(state.Snapshots, state.Checkpoints, _wal.EndCheckpoint, fail, log)
+        _registerCheckpoints = new RegisterCheckpointWriter(state.Checkpoints, _wal.EndCheckpoint, fail, log)
         {
             Records = Records,
             Throttle = Throttle,
@@ -103,10 +102,9 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         };
         _outgoing = new OutgoingStreams(Records, Throttle, log);
         _incoming = new IncomingStreams(Records, Throttle, log);
-        var services = new LoopServices(_wal, _snapshots, _outgoing, _incoming, Records, _heard, _loopLag, Throttle, this);
+        var services = new LoopServices(_wal, _outgoing, _incoming, Records, _heard, _loopLag, Throttle, this);
         Host = new ReplicaHost(options, budget, state, cluster, loops, services, log);
-        Eraser = new ReplicaEraser(Host, _wal, _snapshots, Records, log);
-        Records.Writer.KeepLevel = Host.Record.TryKeepLevel;
+        Eraser = new ReplicaEraser(Host, _wal, _registerCheckpoints, Records, log);
         _budgets = new MemberBudgets(state.MemberBudgets);
         Memory = new MemoryMonitor(options.NodeId, budget, () => Host.Replicas, network, log)
         {
@@ -202,7 +200,8 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     public void Start()
     {
         _disk.Start(RelieveLowDisk, _wal.PrepareSpare, () => _state.Wal.IsHalfWritten, _state.Obstacles, _fail);
-        _wal.Start(_network.Send, new WalRelief(LetGo, Host.RequestCheckpoint, () => _snapshots.IsWriting, _snapshots.Write));
+        var relief = new WalRelief(LetGo, Host.RequestCheckpoint, () => _registerCheckpoints.IsWriting, _registerCheckpoints.Write);
+        _wal.Start(_network.Send, relief);
         foreach (var node in _cluster.Nodes.Keys)
         {
             NotePresence(node, Presence.Unknown); // A node does not count as absent until the transport has probed it.
@@ -227,7 +226,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
             await loop.StopAsync();
         }
 
-        await _snapshots.DisposeAsync();
+        await _registerCheckpoints.DisposeAsync();
         await _outgoing.DisposeAsync();
         await _incoming.DisposeAsync();
         await Records.DisposeAsync();
@@ -368,6 +367,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         }
 
         _gossip.ConnectAll();
+        ConversionLog.Note(hosted, _log);
         var (index, configuration) = raft.CommittedConfiguration;
         var committedTerm = raft.Log.TermAt(raft.CommitIndex) ?? raft.Log.Base.Term;
         var members = ShardMembers.Of(index, configuration) with { Term = committedTerm };
@@ -387,7 +387,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     private IEnumerable<Stall?> Stalls() =>
     [
         _disk.Stall, _wal.Stall, .. Host.Replicas.SelectMany(static hosted => hosted.Progress.Stalls),
-        Records.Readers.Stall, Records.Writer.Stall, _snapshots.Stall, _outgoing.Stall,
+        Records.Readers.Stall, Records.Writer.Stall, _registerCheckpoints.Stall, _outgoing.Stall,
     ];
 
     private IEnumerable<StatusProblem> Problems(ReportingProcess process)
@@ -407,7 +407,6 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         [
             _disk.Problem,
             Warning(StatusKinds.Memory, Memory.Warning),
-            Warning(StatusKinds.Snapshot, _snapshots.Warning),
             Warning(StatusKinds.Snapshot, _incoming.Warning),
         ];
         foreach (var problem in others.OfType<StatusProblem>())

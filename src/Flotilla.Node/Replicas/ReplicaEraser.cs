@@ -18,7 +18,8 @@ namespace Flotilla.Node.Replicas;
 /// <item>A shard can return to this node only once the old replica is durably erased from the log, the files and the records.</item>
 /// </list>
 /// </remarks>
-internal sealed class ReplicaEraser(ReplicaHost host, WalWriter wal, SnapshotWorker snapshots, LocalRecords records, ILogger log)
+internal sealed class ReplicaEraser(
+    ReplicaHost host, WalWriter wal, RegisterCheckpointWriter registerCheckpoints, LocalRecords records, ILogger log)
 {
     private static readonly TimeSpan PauseAfterFailure = TimeSpan.FromSeconds(1);
 
@@ -83,6 +84,6 @@ internal sealed class ReplicaEraser(ReplicaHost host, WalWriter wal, SnapshotWor
         await wal.ForgetAsync(group).Until(stop);
         wal.Reclaimer.Shorten();
         await RetryUntilTrueAsync(() => records.TryRemoveAsync(group, hosted), stop);
-        await RetryUntilTrueAsync(() => snapshots.TryRemoveAsync(group), stop);
+        await RetryUntilTrueAsync(() => registerCheckpoints.TryRemoveAsync(group), stop);
     }
 }

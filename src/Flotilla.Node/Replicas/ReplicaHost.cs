@@ -109,8 +109,7 @@ internal sealed class ReplicaHost
         var groupsInLog = _state.Wal.Groups.ToHashSet();
         var lateShards = _state.LateShards.Select(shard => GenesisOfLateShard(shard.Shard, shard.Group, shard.CreatedHere)).ToArray();
         var genesisShards = _state.Genesis.Shards.Where(shard => !_state.Retired.Any(retired => retired.Group == shard.Group)).ToArray();
-        bool HasDataHere(GroupId group) =>
-            groupsInLog.Contains(group) || _state.Records.StateOf(group) is not null || _state.Snapshots.Latest(group) is not null;
+        bool HasDataHere(GroupId group) => groupsInLog.Contains(group) || _state.Records.StateOf(group) is not null;
         var hostedGroups = genesisShards
             .Where(shard => Record.MayHost(shard.Group))
             .Where(shard => VotersOf(shard).Contains(_options.NodeId) || HasDataHere(shard.Group))
@@ -165,14 +164,11 @@ internal sealed class ReplicaHost
         return [.. fromGenesis, .. createdLater, .. createdAndDeleted];
     }
 
-    /// <summary>Loads all states in parallel, because imports of snapshots are the longest part of a start.</summary>
+    /// <summary>Loads all states in parallel, because a head may have many idempotency keys and events.</summary>
     private Dictionary<GroupId, LoadedState?> Load(IEnumerable<GroupId> groups)
     {
-        var bytesPerThread = _budget.CheckpointBytes / Machine.Current.ProcessorCount;
         var logs = groups.ToDictionary(static group => group, _state.Wal.Recovered);
-        return Machine.Current
-            .Map(logs, log => (log.Key, LoadedState.Recover(_state.Records, _state.Snapshots, log.Key, log.Value, bytesPerThread)))
-            .ToDictionary();
+        return Machine.Current.Map(logs, log => (log.Key, LoadedState.Recover(_state.Records, log.Key, log.Value))).ToDictionary();
     }
 
     /// <summary>The members that the replicas here know. Call it before the loops start.</summary>
@@ -388,7 +384,7 @@ internal sealed class ReplicaHost
         .Select(static hosted => hosted.Configuration)
         .Where(static found => found.IsCommitted)
         .Select(static found => found.Configuration.Level)
-        .DefaultIfEmpty(FormatLevel.First)
+        .DefaultIfEmpty(FormatLevel.Oldest)
         .Max());
 
     private bool MayHost(GroupId group) => !_ended.Contains(group) && Record.MayHost(group);

@@ -33,20 +33,14 @@ public readonly record struct Member(NodeId Id, Suffrage Suffrage, Incarnation I
 {
     /// <summary>
     /// The replicas have diverged, and the marked members hold other data than the unmarked ones (<c>Raft.Checksums.cs</c>). That does not
-    /// say which side is right. Only from <see cref="FormatLevel.Checksums"/> on.
+    /// say which side is right.
     /// </summary>
     public bool IsMarked { get; init; }
 
-    /// <summary>
-    /// A learner that the cluster has added by itself, or the voter whose place it takes (<c>Raft.Swaps.cs</c>). Only from
-    /// <see cref="FormatLevel.Placement"/> on.
-    /// </summary>
+    /// <summary>A learner that the cluster has added by itself, or the voter whose place it takes (<c>Raft.Swaps.cs</c>).</summary>
     public bool IsMoving { get; init; }
 
-    /// <summary>
-    /// An operator is removing this voter, which leaves as soon as another node has a copy of its data. Only from
-    /// <see cref="FormatLevel.Placement"/> on.
-    /// </summary>
+    /// <summary>An operator is removing this voter, which leaves as soon as another node has a copy of its data.</summary>
     public bool IsDrained { get; init; }
 
     /// <inheritdoc/>
@@ -166,7 +160,7 @@ public sealed class Configuration : IEquatable<Configuration>
 
     /// <summary>
     /// Set only in the entry with which a recovery begins: the last entry that the survivor knew to be committed. At any later index, the
-    /// lost majority may have committed a different entry. Null in other entries, and below <see cref="FormatLevel.Recovery"/>.
+    /// lost majority may have committed a different entry. Null in other entries, and in old recoveries.
     /// </summary>
     public LogIndex? Confirmed { get; init; }
 
@@ -302,7 +296,7 @@ public sealed class Configuration : IEquatable<Configuration>
             ],
             Level)
         {
-            Confirmed = Level >= FormatLevel.Recovery ? confirmed : null,
+            Confirmed = confirmed,
         };
     }
 
@@ -349,7 +343,7 @@ public sealed class Configuration : IEquatable<Configuration>
     /// <remarks>Lower levels do not record which removed replicas must be kept. So on reaching the level that does, all are kept.</remarks>
     public Configuration AtLevel(int level)
     {
-        var beginsToRecordKept = Level < FormatLevel.Placement && level >= FormatLevel.Placement;
+        var beginsToRecordKept = Level < ReplayRule.Placement && level >= ReplayRule.Placement;
         var kept = beginsToRecordKept ? Removed.Select(static member => member.Incarnation) : [];
         return new Configuration(Members, Removed, level).Keeping(kept);
     }
@@ -366,7 +360,7 @@ public sealed class Configuration : IEquatable<Configuration>
     public override int GetHashCode() => Members.Count;
 
     /// <inheritdoc/>
-    public override string ToString() => string.Join(' ', Members) + (Level > FormatLevel.First ? $" level {Level}" : "");
+    public override string ToString() => string.Join(' ', Members) + (Level == FormatLevel.Newest ? "" : $" level {Level}");
 
     /// <summary>
     /// Limits the list of removed members to <see cref="MaxRemoved"/>. Besides removed nodes, the list holds notes that a data directory is

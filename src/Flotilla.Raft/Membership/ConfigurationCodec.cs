@@ -159,7 +159,7 @@ public static class ConfigurationCodec
 
     /// <summary>The flags that a member's role byte may have at a format level.</summary>
     private static int FlagsOf(int level) =>
-        (level >= FormatLevel.Checksums ? Marked : 0) | (level >= FormatLevel.Placement ? Moving | Drained : 0);
+        (level >= ReplayRule.Checksums ? Marked : 0) | (level >= ReplayRule.Placement ? Moving | Drained : 0);
 
     private static bool TryTakeHead(ref ReadOnlySpan<byte> from, out int level, out LogIndex? confirmed)
     {
@@ -173,7 +173,7 @@ public static class ConfigurationCodec
                 level = from[1];
                 from = from[2..];
                 return true;
-            case [FormatOfRecovery, >= FormatLevel.Recovery, ..]:
+            case [FormatOfRecovery, >= ReplayRule.Recovery, ..]:
                 level = from[1];
                 from = from[2..];
                 var isWhole = TryTakeNumber(ref from, out var index);

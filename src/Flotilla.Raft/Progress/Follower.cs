@@ -84,7 +84,7 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
     public Comparison Comparison { get; set; }
 
     /// <summary>The snapshot that is being sent; null except in <see cref="Flow.Snapshot"/>.</summary>
-    public SnapshotTransfer? Transfer { get; private set; }
+    public StreamTransfer? Transfer { get; private set; }
 
     /// <summary>After a stream has failed, the next one begins no earlier than this.</summary>
     public Instant StreamAgainAt { get; private set; } = now;
@@ -106,7 +106,7 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
     public LogIndex RelayCheckedThrough { get; set; }
 
     /// <summary>Begins to send a snapshot.</summary>
-    public void BeginSnapshot(SnapshotTransfer transfer)
+    public void BeginSnapshot(StreamTransfer transfer)
     {
         Flow = Flow.Snapshot;
         Transfer = transfer;

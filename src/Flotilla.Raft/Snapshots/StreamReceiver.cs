@@ -2,8 +2,8 @@ namespace Flotilla.Raft.Snapshots;
 
 /// <summary>
 /// The follower's side of a snapshot stream (<see cref="StreamSender"/>). A <i>stream</i> is a snapshot that the leader sends directly from
-/// a frozen read view of its state, without writing a file first. This class puts the chunks in order, and hands them to the <i>host</i>,
-/// the code that does the I/O, which imports them into a new store.
+/// a frozen read view of its state. This class puts the chunks in order, and hands them to the <i>host</i>, the code that does the I/O,
+/// which imports them into a new store.
 /// </summary>
 /// <remarks>
 /// <list type="number">
@@ -35,7 +35,7 @@ public sealed class StreamReceiver
 
     /// <summary>When the present stream ends unless its sender is heard.</summary>
     internal Instant Deadline =>
-        _snapshot is null || _isInstalling ? Instant.Never : _heardAt.PlusMs(SnapshotTransfer.TimeoutMs(_options, _storedBytes));
+        _snapshot is null || _isInstalling ? Instant.Never : _heardAt.PlusMs(StreamTransfer.TimeoutMs(_options, _storedBytes));
 
     /// <summary>The host has imported the chunks before an offset. They need not be durable.</summary>
     public void Stored(StreamId id, long offset)

@@ -4,7 +4,7 @@ namespace Flotilla.Raft.Snapshots;
 
 /// <summary>
 /// Sends snapshots to followers as streams (docs/internals/raft.md). A <i>stream</i> is a snapshot that the leader sends directly from a
-/// frozen read view of its state, without writing a file first. The <i>host</i> is the code that does the I/O for Raft.
+/// frozen read view of its state. The <i>host</i> is the code that does the I/O for Raft.
 /// <para>The leader must keep all log entries that are written during a stream. The <i>lead</i> is how many more bytes the log has grown
 /// than the follower has received. If it gets large, the stream becomes <i>urgent</i> (is no longer throttled), and then writes are held
 /// back.</para>
@@ -54,9 +54,9 @@ public sealed class StreamSender
     {
         foreach (var follower in _raft.Followers)
         {
-            if (_raft.AwaitsSnapshot(follower, _raft.ElectionTimeoutMs) && now >= follower.StreamAgainAt)
+            if (_raft.AwaitsSnapshot(follower) && now >= follower.StreamAgainAt)
             {
-                var snapshot = new SnapshotMeta(index, term, ++_lastId, bytes) { IsStream = true };
+                var snapshot = new SnapshotMeta(index, term, ++_lastId, bytes);
                 var stream = new StreamTransfer(snapshot, _raft.Log.AppendedBytes, now) { Reading = true };
                 follower.BeginSnapshot(stream);
                 _open.Add((follower, stream));
@@ -70,7 +70,7 @@ public sealed class StreamSender
     /// <summary>The first chunk of a stream, or the one for an <see cref="Effect.ReadStream"/>. It is empty after the last one.</summary>
     public void ChunkRead(ulong id, ReadOnlyMemory<byte> data, uint crc)
     {
-        if (FollowerWith(id) is not { Transfer: StreamTransfer stream } follower)
+        if (FollowerWith(id) is not { Transfer: { } stream } follower)
         {
             return;
         }
@@ -197,12 +197,12 @@ public sealed class StreamSender
     {
         // A stream that waits for its turn at the follower is replaced from time to time, so that it keeps no old log.
         var isCostly = stream.Offset == 0 || stream.LeadOf(_raft.Log) > _options.StreamLeadBytes;
-        var timeoutMs = SnapshotTransfer.TimeoutMs(_options, stream.Offset) * (isCostly ? 1 : TimeoutFactorWithLittleLog);
+        var timeoutMs = StreamTransfer.TimeoutMs(_options, stream.Offset) * (isCostly ? 1 : TimeoutFactorWithLittleLog);
         return now.MsSince(stream.AdvancedAt) > timeoutMs || stream.IsSilent(_options, now);
     }
 
     private Follower? FollowerWith(ulong id) =>
-        _raft.Followers.Find(follower => follower.Transfer is StreamTransfer stream && stream.Snapshot.Id == id);
+        _raft.Followers.Find(follower => follower.Transfer?.Snapshot.Id == id);
 
     private InstallSnapshot NextChunk(Follower follower, StreamTransfer stream, ReadOnlyMemory<byte> data, uint crc) =>
         new(_raft.Term, stream.Snapshot, stream.ReadBytes, data, crc, _raft.MemberIncarnation(follower.Id)) { IsUrgent = stream.IsUrgent };

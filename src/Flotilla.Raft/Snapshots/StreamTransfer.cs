@@ -2,15 +2,28 @@ namespace Flotilla.Raft.Snapshots;
 
 /// <summary>
 /// The leader's progress with one snapshot stream. A <i>stream</i> is a snapshot that the leader sends directly from a frozen read view of
-/// its state, without writing a file first. The view can be read only once, so this class keeps each chunk for retransmission until the
-/// follower has stored it.
+/// its state. The view can be read only once, so this class keeps each chunk for retransmission until the follower has stored it.
 /// </summary>
 /// <param name="snapshot">The stream.</param>
 /// <param name="appendedBytes"><see cref="RaftLog.AppendedBytes"/> at its beginning.</param>
 /// <param name="now">The time.</param>
-internal sealed class StreamTransfer(SnapshotMeta snapshot, long appendedBytes, Instant now) : SnapshotTransfer(snapshot, now)
+internal sealed class StreamTransfer(SnapshotMeta snapshot, long appendedBytes, Instant now)
 {
+    /// <summary>Makes the timeout grow with the progress of a transfer, by 8 s for each GiB.</summary>
+    private const int BytesPerMsOfTimeout = 128 << 10;
+
     private readonly Queue<InstallSnapshot> _window = new();
+
+    public SnapshotMeta Snapshot { get; } = snapshot;
+
+    /// <summary>The bytes that the follower has stored.</summary>
+    public long Offset { get; private set; }
+
+    /// <summary>A chunk is being read from the disk.</summary>
+    public bool Reading { get; set; }
+
+    /// <summary>When the follower last answered, or the transfer began.</summary>
+    public Instant LastAnswer { get; private set; } = now;
 
     /// <summary>The chunks that were sent and are not stored yet, oldest first.</summary>
     public IReadOnlyCollection<InstallSnapshot> Window => _window;
@@ -21,7 +34,7 @@ internal sealed class StreamTransfer(SnapshotMeta snapshot, long appendedBytes, 
     /// <summary>The last chunk has been read.</summary>
     public bool IsFullyRead { get; set; }
 
-    /// <summary>When <see cref="SnapshotTransfer.Offset"/> last rose, or the stream began.</summary>
+    /// <summary>When <see cref="Offset"/> last rose, or the stream began.</summary>
     public Instant AdvancedAt { get; private set; } = now;
 
     /// <summary><see cref="LeadOf"/> when the stream last stalled. Writes are held back only while the lead also exceeds this.</summary>
@@ -35,6 +48,11 @@ internal sealed class StreamTransfer(SnapshotMeta snapshot, long appendedBytes, 
 
     /// <inheritdoc cref="InstallSnapshot.IsUrgent"/>
     public bool IsUrgent { get; set; }
+
+    /// <summary>How long either side waits for the other, once so many bytes are stored.</summary>
+    public static double TimeoutMs(RaftOptions options, long offset) => options.SnapshotTimeoutMs + (offset / BytesPerMsOfTimeout);
+
+    public bool IsSilent(RaftOptions options, Instant now) => now.MsSince(LastAnswer) > TimeoutMs(options, Offset);
 
     /// <summary>By how many bytes the log has grown more than the follower has stored.</summary>
     public long LeadOf(RaftLog log) => log.AppendedBytes - appendedBytes - Offset;

@@ -107,7 +107,7 @@ internal sealed partial class Collection
 
     /// <summary>Returns the value of a root or page, or fails the command if it is too long for a record.</summary>
     public static ReadOnlyMemory<byte> RequireFitsRecord(ReadOnlyMemory<byte> value) => value.Length <= DataRun.LongestValueBytes
-        ? value // Release 1.9.0 looks for "; nothing was written" in the error below: keep it (PinnedPhraseTests).
+        ? value // LimitRefusals looks for "; nothing was written" in the error below: keep it (PinnedPhraseTests).
         : throw new CommandInterruptedException("ERR an element with its name must be shorter than 4 MiB; nothing was written");
 
     private bool IsWorthPrefetching(int searches)

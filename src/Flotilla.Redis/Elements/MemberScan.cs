@@ -122,7 +122,7 @@ internal sealed class MemberScan(DataRun call)
             return isTreeOnlyForTtls ? hash.Fields : hash.LiveAmong(Page(tree));
         }
 
-        if (hash.Count <= FewFields || call.Records.Level < FormatLevel.RedisCounts)
+        if (hash.Count <= FewFields || call.Records.Level < ReplayRule.RedisCounts)
         {
             return hash.Fields;
         }

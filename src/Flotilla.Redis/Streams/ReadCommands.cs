@@ -29,7 +29,7 @@ internal sealed class ReadCommands(DataRun call, ReadOptions options)
     private long _takenBytes; // What TakeAll has taken from all streams.
 
     /// <summary>Whether the client gave <c>COUNT</c>, and the cluster's format level lets that count raise the default limits.</summary>
-    private bool HonorsCount => options.Count != long.MaxValue && call.Records.Level >= FormatLevel.RedisCounts;
+    private bool HonorsCount => options.Count != long.MaxValue && call.Records.Level >= ReplayRule.RedisCounts;
 
     /// <summary>Whether the client has given neither <c>COUNT</c> nor <c>BLOCK</c>, and so expects all entries after its IDs.</summary>
     private bool WantsAll => options is { Count: long.MaxValue, BlockMs: null } && call.Records.Level >= FormatLevel.WholeReplies;

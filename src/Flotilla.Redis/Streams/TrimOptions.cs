@@ -125,9 +125,9 @@ internal sealed class TrimOptions
     /// <summary>Estimates how many entries of this stream Redis would store in one block.</summary>
     private static long EntriesPerBlock(DataRun call, StreamValue stream)
     {
-        if (call.Records.Level < FormatLevel.RedisCounts)
+        if (call.Records.Level < ReplayRule.RedisCounts)
         {
-            return BlockEntries; // Replicas of older releases ignore the size of entries, and all replicas must trim alike.
+            return BlockEntries; // Old log entries ignore the size of stream entries.
         }
 
         var entryBytesInRedis = Math.Max(1, stream.MeanBytes - OverheadBytes);

@@ -4,6 +4,7 @@ using Flotilla.Contracts.Http;
 using Flotilla.Node;
 using Flotilla.Primitives;
 using Flotilla.Raft;
+using Flotilla.Server.Status;
 using Flotilla.Topology;
 
 namespace Flotilla.Server.Http;
@@ -13,8 +14,8 @@ namespace Flotilla.Server.Http;
 /// <para>On a node, each replica must know a leader, and must be admitted, which means that it may vote. Other nodes, its witnesses, must
 /// have confirmed that its data directory was not rolled back to an older state. Each voter must also have caught up, because a rolling
 /// restart stops the next node as soon as this one is ready. A router, or a node without replicas, must know the owner of each slot and a
-/// leader of each shard. A node with a warning, such as a nearly full disk, is ready, because it still serves reads and forwards
-/// writes.</para>
+/// leader of each shard. No shard may wait for the conversion of its data. A node with a warning, such as a nearly full disk, is ready,
+/// because it still serves reads and forwards writes.</para>
 /// <para>All checks must pass once. Afterwards a shard without a leader is only a warning: otherwise every node would fail the probe, and
 /// none would be left to serve the other shards. From then on the process is unready only if it is stopping, was removed, has unusable
 /// data, makes no progress, or is partitioned from the majority.</para>
@@ -80,16 +81,7 @@ internal static class Readiness
         var awaited = replica.Awaited is { Count: > 0 } nodes
             ? $"waiting for first contact with node {string.Join(", ", nodes)}"
             : "this replica may not vote yet";
-
-        // A shard with an old format level that has never had an election may be a new cluster whose initial nodes run different releases.
-        // Such a cluster does not start: nodes that joined can't tell it from a cluster whose initial nodes were all wiped.
-        var isOfEarlierRelease = status.Shards.Any(shard => shard.Shard == replica.Shard && shard.Level < FormatLevel.BootstrapIds);
-        var mixedReleases = isOfEarlierRelease && replica.Term == Term.Zero
-            ? ". A new cluster does not start if some initial nodes run a release before 1.10.0 and others do not. "
-                + "If this cluster has never held data, empty the data directories of all initial nodes, and start them with the "
-                + "same release"
-            : "";
-        return $"{awaited}: all initial replicas of a new shard must have been up together once{mixedReleases}";
+        return $"{awaited}: all initial replicas of a new shard must have been up together once";
     }
 
     /// <summary>
@@ -157,6 +149,13 @@ internal static class Readiness
 
         foreach (var shard in status.Shards)
         {
+            if (shard.Level < FormatLevel.Oldest && shard.Ranges.Count > 0)
+            {
+                // As without a leader, a shard that is only on other nodes does not keep this one from serving its own.
+                var isElsewhere = !status.IsRouter && !activeReplicas.Any(replica => replica.Shard == shard.Shard);
+                AddCheck(false, $"shard-{shard.Shard}-converted", Conversion.Explain(shard.Mode), onlyWarns: wasReady || isElsewhere);
+            }
+
             if (!wasReady && WhyNotCaughtUp(status, shard) is { } lag)
             {
                 AddCheck(false, $"shard-{shard.Shard}-caught-up", lag);

@@ -157,7 +157,7 @@ internal sealed partial class ShardBackupRoute(IGateway gateway, IBackups? backu
 
     [LoggerMessage(
         1043, LogLevel.Warning,
-        "Shard {Shard} takes part in transactions, and is backed up without a backup snapshot, as flotilla backup did before 1.8.0. "
+        "Shard {Shard} takes part in transactions, and is backed up without a backup snapshot. "
         + "That backup may hold half a transaction: use flotilla backup from this release.")]
     private static partial void LogWithoutSnapshot(ILogger logger, ShardId shard);
 

@@ -3,7 +3,6 @@ using System.Text.Json;
 using System.Text.Json.Serialization.Metadata;
 using Flotilla.Contracts.Http;
 using Flotilla.Node.Access;
-using Flotilla.Primitives;
 using Flotilla.Redis;
 using Flotilla.Shards;
 using Flotilla.Wire.Peers;
@@ -121,42 +120,13 @@ internal sealed class UserRoutes(RouteServices services)
         }
 
         var database = document.RedisDatabase;
-        if ((LevelRefusal(permissions) ?? DatabaseRefusal(database)) is { } refusal)
+        if (ProblemOfDatabase(database) is { } badName)
         {
-            return refusal;
+            return (null, badName);
         }
 
         exchange.AuditSubject = $"{name}: {string.Join(", ", permissions)}" + (database is null ? "" : $"; Redis database {database}");
         return (await _users.SetAsync(name, permissions, Timeout, database), null);
-    }
-
-    // Refuses a permission that earlier releases do not know, until the upgrade is finished. Null if nothing is refused.
-    // One shard at the required format level is enough: from then on, no process of an earlier release can connect.
-    private (UserChange? Change, string? Problem)? LevelRefusal(List<Permission> permissions)
-    {
-        if (permissions.Find(static permission => permission.NeedsUpgrade) is not { } newPermission)
-        {
-            return null;
-        }
-
-        var isUpgraded = services.Gateway.Status.Shards.Any(static shard => shard.Level >= FormatLevel.LimitedUsers);
-        return isUpgraded ? null : (new UserChange(UserChanges.NeedsUpgrade($"the permission {newPermission}"), null), null);
-    }
-
-    // Refuses an invalid name of a Redis database, or any name while the cluster does not support databases. Null if nothing is refused.
-    private (UserChange? Change, string? Problem)? DatabaseRefusal(string? name)
-    {
-        if (name is null or "0")
-        {
-            return null;
-        }
-
-        if (RedisDatabase.Named(name) is null)
-        {
-            return (null, $"\"redisDatabase\" must be a name of {RedisDatabase.NameRule}. \"0\" removes it.");
-        }
-
-        return services.Gateway.Status.HasRedisDatabases ? null : (new UserChange(UserChanges.NeedsUpgrade("Redis databases"), null), null);
     }
 
     private async Task<(UserChange? Change, string? Problem)> AddTokenAsync(HttpExchange exchange, string name)
@@ -204,20 +174,24 @@ internal sealed class UserRoutes(RouteServices services)
 
         foreach (var user in backup.Users ?? [])
         {
-            if (user is not { Name: { } name } || !Genesis.IsNodeId(name) || PermissionsOf(user.Rights, out problem) is not { } permissions)
+            if (user is not { Name: { } name } || !Genesis.IsNodeId(name) || PermissionsOf(user.Rights, out problem) is null)
             {
                 return (null, problem ?? Usage);
             }
 
-            if ((LevelRefusal(permissions) ?? DatabaseRefusal(user.RedisDatabase)) is { } refusal)
+            if (ProblemOfDatabase(user.RedisDatabase) is { } badName)
             {
-                return refusal;
+                return (null, badName);
             }
         }
 
         exchange.AuditSubject = $"restored {string.Join(", ", (backup.Users ?? []).Select(static user => user.Name))}";
         return (new UserChange(await _users.RestoreAsync(backup, Timeout), null), null);
     }
+
+    private static string? ProblemOfDatabase(string? name) => name is null or "0" || RedisDatabase.Named(name) is not null
+        ? null
+        : $"\"redisDatabase\" must be a name of {RedisDatabase.NameRule}. \"0\" removes it.";
 
     private static List<Permission>? PermissionsOf(IReadOnlyList<string?>? texts, out string? problem)
     {

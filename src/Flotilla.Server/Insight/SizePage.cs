@@ -20,7 +20,6 @@ internal sealed record SizePage(SizesDocument Sizes, byte[]? Next)
     /// <summary>The most prefixes that a page, or a sum of pages, keeps.</summary>
     public const int MaxPrefixes = 2000;
 
-    // Release 1.9.0 looks for "The total is right" in this text: keep it (PinnedPhraseTests).
     private const string TooMany = "There are too many prefixes to count all. The total is right, but a row may be too low or missing.";
 
     // Reading a page pins a disk snapshot and the changes in memory, so a page must be finished quickly.

@@ -10,7 +10,7 @@ namespace Flotilla.Server.Requests;
 
 /// <summary>A kind of error, and how each protocol says it.</summary>
 /// <remarks>
-/// The command line of release 1.9.0 and later looks for " Nothing was " in the message of any error, so that it neither repeats the
+/// The command line looks for " Nothing was " in the message of any error, so that it neither repeats the
 /// sentence nor applies it to a whole batch. Keep these words wherever a message has them (PinnedPhraseTests).
 /// </remarks>
 /// <param name="Status">The HTTP status.</param>

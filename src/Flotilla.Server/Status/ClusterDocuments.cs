@@ -77,7 +77,7 @@ internal static class ClusterDocuments
             Storage = new(memory.OnDisk, memory.UsableSpace, memory.Cache, memory.Unwritten, memory.Lookups.Hits, memory.Lookups.Misses),
         };
 
-    // This process's own problems as plain strings. Earlier releases of `flotilla status` read this field instead of the list of problems.
+    // This process's own problems as plain strings.
     private static IReadOnlyList<string>? Warnings(ClusterStatus status) =>
         status.Problems is { Count: > 0 } problems ? Map(problems, static problem => problem.ToString()) : null;
 

@@ -6,7 +6,7 @@ namespace Flotilla.Server.Status;
 
 /// <summary>
 /// The list of problems that <c>/status</c>, <c>/readyz</c>, the metrics, the console and <c>flotilla status</c> show. A pure function
-/// of documents, so that <c>flotilla status</c> can apply it to what all nodes say, also those of earlier releases.
+/// of documents, so that <c>flotilla status</c> can apply it to what all nodes say.
 /// </summary>
 internal static class ClusterProblems
 {
@@ -19,9 +19,7 @@ internal static class ClusterProblems
         StatusDocument status, IEnumerable<ReplicaDocument> replicas, IEnumerable<StatusProblem> reported,
         IEnumerable<(string Node, string Silent)> unheard)
     {
-        var reportedByBadness = reported.Select(EarlierProblems.Recognize)
-            .Select(static problem => problem with { Text = Sentence(problem.Text) })
-            .ToLookup(IsBad);
+        var reportedByBadness = reported.Select(static problem => problem with { Text = Sentence(problem.Text) }).ToLookup(IsBad);
         var reportedOutages = reportedByBadness[true];
         var reportedWarnings = reportedByBadness[false];
 
@@ -39,7 +37,6 @@ internal static class ClusterProblems
             .Concat(reportedWarnings)
             .Concat(MixedReleaseProblems(status));
 
-        // Duplicates are found without comparing Kind, because during an upgrade, nodes of an earlier release report problems without it.
         return [.. all.DistinctBy(static item => (item.Level, item.Text, item.Command, item.Check)).OrderByDescending(IsBad)];
 
         static bool IsBad(StatusProblem problem) => problem.Level == StatusProblem.Bad;
@@ -145,6 +142,11 @@ internal static class ClusterProblems
         IEnumerable<StatusProblem> ProblemsOf(ShardDocument shard)
         {
             var hasMajority = HasMajority(shard, silent);
+            if (Conversion.IsAwaitedBy(shard, status))
+            {
+                yield return new(StatusProblem.Bad, Conversion.Explain(shard.Mode)) { Kind = StatusKinds.Converting };
+            }
+
             if (shard is { Mode: "quorum", Open: true } && !hasMajority)
             {
                 yield return new(

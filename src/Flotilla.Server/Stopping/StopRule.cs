@@ -5,7 +5,7 @@ namespace Flotilla.Server.Stopping;
 
 /// <summary>
 /// Decides whether shards keep a majority if some nodes stop. It does no I/O. It needs only the documents of <c>/config</c> and
-/// <c>/raft/status</c>, so it also judges nodes of earlier releases during an upgrade.
+/// <c>/raft/status</c>, so it also judges nodes of the previous release during an upgrade.
 /// </summary>
 /// <remarks>
 /// The rule is the same in all modes. Mode async could serve with one replica, but a node that reaches no majority fails its

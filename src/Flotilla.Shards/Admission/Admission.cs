@@ -1,5 +1,4 @@
 using Flotilla.Data;
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Admission.Blocking;
 using Flotilla.Shards.Admission.Reads;
@@ -27,6 +26,8 @@ namespace Flotilla.Shards.Admission;
 /// <item>A request moves to another place only if it certainly had no effect. A proposed write stays until its outcome is known or its
 /// deadline passes.</item>
 /// <item>Blocked Redis clients wait for elements, and not for the replica. They are <see cref="Waiters"/>, with their own limit.</item>
+/// <item>A replica that <see cref="ReplicaContext.IsConverting"/> refuses every request as a follower would, so the sender repeats it. So
+/// no code behind this class serves at an old format level.</item>
 /// </list>
 /// </remarks>
 public sealed class Admission : ReplicaPart
@@ -98,7 +99,7 @@ public sealed class Admission : ReplicaPart
         ? Now
         : Instant.Earliest(_held.EarliestDeadline, Router.NextRelease, Path.NextDeadline, _reads.EarliestDeadline, _waiters.NextDeadline);
 
-    private bool ServesWaiters => Leads && Router.Path == CallPath.Log && !Context.AwaitsRecovery;
+    private bool ServesWaiters => Leads && Router.Path == CallPath.Log && !Context.AwaitsRecovery && !Context.IsConverting;
 
     /// <summary>
     /// Executes a write. Exactly one entry of <see cref="ReplicaOutput.Replies"/> answers it, by
@@ -112,10 +113,13 @@ public sealed class Admission : ReplicaPart
     {
         var proposed = RequestRules.UnderTerms(in command, _optionsForSmallestMember ?? Options);
         deadline = LimitDeadline(deadline, clock.Now);
-
-        // In a Redis batch, Delta carries the ticket of a blocked client that was woken, and now takes (pops) its element.
-        if (command is { Kind: CommandKind.RedisBatch, Delta: not 0 })
+        if (Context.IsConverting)
         {
+            Output.Refuse(id, ResultCode.NotLeader);
+        }
+        else if (command is { Kind: CommandKind.RedisBatch, Delta: not 0 })
+        {
+            // Delta carries the ticket of a blocked client that was woken, and now takes (pops) its element.
             ExecutePopOfWaiter(id, in command, deadline, clock);
         }
         else if (CommandRules.Refusal(in proposed) is not null)
@@ -182,7 +186,11 @@ public sealed class Admission : ReplicaPart
     public void Scan(RequestId id, in ScanRequest request, bool stale, Instant deadline, ClockReading clock)
     {
         deadline = LimitDeadline(deadline, clock.Now);
-        if (Count >= Options.MaxWaiting)
+        if (Context.IsConverting)
+        {
+            Output.Pages.Add((id, new ScanPage(ResultCode.NotLeader, [], false)));
+        }
+        else if (Count >= Options.MaxWaiting)
         {
             Output.Pages.Add((id, new ScanPage(ResultCode.Overloaded, [], false)));
         }
@@ -406,6 +414,11 @@ public sealed class Admission : ReplicaPart
 
     private CommandResult? RefusalOfGet(ReadOnlySpan<byte> key)
     {
+        if (Context.IsConverting)
+        {
+            return CommandResult.Of(ResultCode.NotLeader);
+        }
+
         if (key.Length > ReplicaOptions.LongestKeyBytes)
         {
             return CommandResult.Of(ResultCode.TooLarge);
@@ -427,12 +440,7 @@ public sealed class Admission : ReplicaPart
             return ResultCode.UnsupportedInMode;
         }
 
-        if (Raft.Level < FormatLevel.RedisDatabases)
-        {
-            return Leads ? ResultCode.NeedsUpgrade : ResultCode.NotLeader;
-        }
-
-        return path != CallPath.Log || LagsTooFarForRead(stale: false, now) ? ResultCode.NotLeader : null;
+        return path != CallPath.Log || Context.IsConverting || LagsTooFarForRead(stale: false, now) ? ResultCode.NotLeader : null;
     }
 
     private CommandResult? RefusalOfWait(Slot slot)
@@ -442,12 +450,7 @@ public sealed class Admission : ReplicaPart
             return CommandResult.Of(Router.Path == CallPath.Registers ? ResultCode.UnsupportedInMode : ResultCode.NotLeader);
         }
 
-        if (Machine.SlotRefusal(slot, stale: false) is { } slotRefusal)
-        {
-            return slotRefusal;
-        }
-
-        return Raft.Level < FormatLevel.Collections ? CommandResult.Of(ResultCode.NeedsUpgrade) : null;
+        return Machine.SlotRefusal(slot, stale: false);
     }
 
     // Whether this follower lags too far to answer a linearizable read soon.

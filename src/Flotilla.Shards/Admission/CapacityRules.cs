@@ -143,7 +143,7 @@ public sealed class CapacityRules : ReplicaPart
             return false;
         }
 
-        var hasStoredResult = Machine.TryRecall(in command, outlived: false, out _);
+        var hasStoredResult = Machine.TryRecall(in command, out _);
         return !hasStoredResult;
 
         bool IsMove(List<Command>? batch) => _moves.AwaitsRecords(batch) ? assumesExistence : _moves.IsMove(batch, static _ => true);

@@ -169,7 +169,7 @@ internal static class RequestRules
         var prefix = decoded.Head.Prefix;
         var commands = decoded.Commands;
 
-        // Only the batch format of earlier releases may have an idempotency key.
+        // Only a batch without a head may have an idempotency key.
         if (form != BatchForm.Earlier && batch.WriteIdentity is WriteIdentity.ByKey)
         {
             return true;

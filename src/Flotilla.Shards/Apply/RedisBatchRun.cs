@@ -58,7 +58,7 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
     private bool IsPipeline => batch.Head.Form == BatchForm.Pipeline;
 
     // Whether a batch that exceeds a limit is refused. Below this format level it loses its later commands or its long replies instead.
-    private bool RefusesAtLimit => records.Level >= FormatLevel.WholeTransactions;
+    private bool RefusesAtLimit => records.Level >= ReplayRule.WholeTransactions;
 
     // A message counts as a change, so that a retry gets the stored reply and does not publish the message again.
     private bool HasChanges => entry.Changes.Count > 0 || entry.Changes.Messages.Count > 0 || destination.Step is not null;
@@ -178,7 +178,7 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
     {
         if (!RefusesAtLimit && records.WrittenBytes > records.Limits.BatchBytes)
         {
-            // Matches earlier releases. Leaders of this release propose no such batch (RedisBatchCost.MayBeCut).
+            // Only in old entries.
             records.Reply.Begin(ReplySpace);
             records.Reply.Error("ERR the transaction has written too much, so this command was not executed");
         }
@@ -206,7 +206,7 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
     private CommandResult? RefusalAfterCommand()
     {
         // Redis has no such limit, so the other commands of a transaction may rely on this one. The whole transaction is therefore refused.
-        if (!IsSubBatch && records.Level >= FormatLevel.EntryLimits && _exceeded is not null)
+        if (!IsSubBatch && records.Level >= ReplayRule.EntryLimits && _exceeded is not null)
         {
             return ExceededLimit.Refusal(_exceeded);
         }
@@ -256,7 +256,7 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
     // Begins or continues to commit the changes. Returns the result if the batch has ended.
     private CommandResult? Commit()
     {
-        if (records.Level >= FormatLevel.EditChecksums)
+        if (records.Level >= ReplayRule.EditChecksums)
         {
             entry.Machine.Store.NoteEdits(records.TakeEditsHash());
         }
@@ -294,7 +294,7 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
     private CommandResult EndWithoutNextCommand(NotRunCause cause)
     {
         var replies = IsSubBatch ? records.Reply.Kept : default;
-        return replies.IsEmpty && records.Level >= FormatLevel.EntryLimits
+        return replies.IsEmpty && records.Level >= ReplayRule.EntryLimits
             ? CommandResult.Of(new Reason.NotRun(cause))
             : new CommandResult(ResultCode.Ok, records.Version, replies);
     }

@@ -60,7 +60,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
     public required Version Version { get; set; }
 
     /// <summary>
-    /// Makes the random picks of this batch independent of those of other batches, from <see cref="FormatLevel.BatchSeeds"/> on. It must be
+    /// Makes the random picks of this batch independent of those of other batches, from <see cref="ReplayRule.BatchSeeds"/> on. It must be
     /// the same at all replicas, and in the leader's run of the batch's scripts.
     /// </summary>
     public ulong Seed { get; set; }
@@ -311,7 +311,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
     {
         _picks++;
         var chance = StableHash.Mix(_picks);
-        return Level >= FormatLevel.BatchSeeds ? chance ^ Seed : chance;
+        return Level >= ReplayRule.BatchSeeds ? chance ^ Seed : chance;
     }
 
     public bool TryFetchPage(ReadOnlyMemory<byte> key, out ReadOnlyMemory<byte> page)

@@ -33,7 +33,7 @@ internal sealed class OverdueTransactions(ReplicaContext context, SyncModes mode
         // Of the samples that are older than the longest possible timeout, only the newest is still needed.
         var oldestNeeded = _samples.FindLastIndex(sample => now.MsSince(sample.At) >= TransactionAttempt.MaxTimeoutMs);
         _samples.RemoveRange(0, Math.Max(0, oldestNeeded));
-        if (!Leads)
+        if (!Leads || Context.IsConverting)
         {
             return ([], []);
         }

@@ -1,4 +1,3 @@
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Hosting;
 using Flotilla.Shards.State;
@@ -52,7 +51,7 @@ public sealed class ReplicaClocks : ReplicaPart
         Follow(clock);
         HoldsWrites = Context.LogClock.IsUncertain;
         var isCorrectionUnderWay = _lastCorrection.Term == Raft.Term && _lastCorrection.Index > LastApplied;
-        if (SkewMs == 0 || isCorrectionUnderWay || !Raft.AcceptsProposals)
+        if (SkewMs == 0 || isCorrectionUnderWay || !Raft.AcceptsProposals || Context.IsConverting)
         {
             return;
         }
@@ -70,24 +69,20 @@ public sealed class ReplicaClocks : ReplicaPart
     {
         var vote = VoteAt(clock);
         var position = new LogPosition(Ownership.Time.OffsetMs, Leads, KnowsOffset, Machine.Epochs.State.IsRunning);
-        if (Raft.Level >= FormatLevel.AgreedTime)
+        Context.LogClock.Saw(Machine.LogTimeMs, Now);
+
+        // A stamp that was made after this replica started is recent, unlike those that it has replayed.
+        if (_caughtUpAtMs is { } caughtUpAtMs && Machine.LogTimeMs > caughtUpAtMs)
         {
-            Context.LogClock.Saw(Machine.LogTimeMs, Now);
-
-            // A stamp that was made after this replica started is recent, unlike those that it has replayed.
-            if (_caughtUpAtMs is { } caughtUpAtMs && Machine.LogTimeMs > caughtUpAtMs)
-            {
-                Context.LogClock.Confirm(Machine.LogTimeMs, clock);
-            }
-
-            if (_caughtUpAtMs is null && Raft.InitialCatchUp.IsDone)
-            {
-                _caughtUpAtMs = Machine.LogTimeMs;
-            }
-
-            Context.LogClock.Follow(vote, position, clock);
+            Context.LogClock.Confirm(Machine.LogTimeMs, clock);
         }
 
+        if (_caughtUpAtMs is null && Raft.InitialCatchUp.IsDone)
+        {
+            _caughtUpAtMs = Machine.LogTimeMs;
+        }
+
+        Context.LogClock.Follow(vote, position, clock);
         SkewMs = position is { Leads: true, KnowsOffset: true, RunsEpoch: false } ? Context.LogClock.SkewMs(vote, clock) : 0;
     }
 

@@ -33,7 +33,7 @@ internal sealed class TimeEntries(ReplicaContext context, WaitingReads reads) : 
     /// <summary>Proposes an entry with nothing but a stamp, if this replica leads. It advances the applied index.</summary>
     public void ProposeTime(ClockReading clock)
     {
-        if (Raft.AcceptsProposals)
+        if (Raft.AcceptsProposals && !Context.IsConverting)
         {
             ProposeStamp(Context.LogClock.Stamp(clock), clock);
         }

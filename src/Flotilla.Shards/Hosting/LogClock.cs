@@ -18,7 +18,7 @@ internal readonly record struct LogPosition(long OffsetMs, bool Leads, bool Know
 /// process's monotonic clock was zero, so it stays constant while both clocks advance evenly.</para>
 /// </summary>
 /// <remarks>
-/// <para>Invariants from <see cref="FormatLevel.AgreedTime"/> on (docs/internals/time.md):</para>
+/// <para>Invariants (docs/internals/time.md):</para>
 /// <list type="number">
 /// <item><b>Log time never decreases.</b> Records, sessions, idempotency keys and holds end at log times, and no correction changes these.
 /// So a correction keeps remaining lifetimes, and nothing that has expired comes back.</item>
@@ -37,8 +37,7 @@ internal readonly record struct LogPosition(long OffsetMs, bool Leads, bool Know
 /// <item><b>No stamp depends on an outdated offset.</b> A new leader may not have applied the last correction. Until it has, it makes no
 /// stamp that the log does not support (<see cref="IsUncertain"/>).</item>
 /// </list>
-/// <para>Below that level the estimate follows this node's wall clock, whatever it says.</para>
-/// <para>At all levels, a log time that is ahead of the clock that it follows advances by the monotonic clock, at nine tenths of its speed.
+/// <para>A log time that is ahead of the clock that it follows advances by the monotonic clock, at nine tenths of its speed.
 /// So time never stops, a time to live grows by a ninth at most, and the clock catches up in the end.</para>
 /// </remarks>
 internal sealed class LogClock(Instant now)
@@ -53,7 +52,7 @@ internal sealed class LogClock(Instant now)
     private long _lastStampMs;
     private Instant _lastStampAt = now;
 
-    // The estimate when the monotonic clock was zero. Null below the level with agreed time.
+    // The estimate when the monotonic clock was zero. Null before the first flush.
     private long? _originMs;
     private long _offsetMs;
     private bool _isSet; // The estimate has taken the agreed time since the start (invariant 4), and now ignores jumps.
@@ -108,7 +107,7 @@ internal sealed class LogClock(Instant now)
         _isConfirmed = true;
     }
 
-    /// <summary>Adjusts the estimate to the voters' clocks. Only from <see cref="FormatLevel.AgreedTime"/> on.</summary>
+    /// <summary>Adjusts the estimate to the voters' clocks.</summary>
     public void Follow(ClockVote vote, LogPosition replica, ClockReading clock)
     {
         var votedOriginMs = vote.OriginMs + replica.OffsetMs;

@@ -1,3 +1,4 @@
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
 using Flotilla.Shards.Apply;
@@ -53,6 +54,12 @@ internal sealed class ReplicaContext(ReplicaOptions options, NodeId self, GroupI
     /// recovery changes the versions of records, so none may be reported meanwhile (<see cref="Renewal"/>, invariant 7).
     /// </summary>
     public bool AwaitsRecovery => Flotilla.Raft.Raft.RecoveredAtMs(Machine.LastTerm, raft.Term) is not null;
+
+    /// <summary>
+    /// Whether the applied state is still of a format level below <see cref="FormatLevel.Oldest"/>. The replica then takes part in Raft,
+    /// but serves no request. As the leader it only ends a register epoch and raises the level (docs/internals/format-levels.md).
+    /// </summary>
+    public bool IsConverting => Machine.Level < FormatLevel.Oldest;
 
     /// <summary>Takes over the state of a snapshot from the leader.</summary>
     public void Install(StateMachine state, Instant at)

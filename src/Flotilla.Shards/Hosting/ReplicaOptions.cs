@@ -126,15 +126,12 @@ public sealed record ReplicaOptions
     public int ReadBytesPerFlush { get; init; } = 8 << 20;
 
     /// <summary>
-    /// A checkpoint or a snapshot is taken after this many bytes of applied entries, or more if it is large. Default 32 MiB.
+    /// A checkpoint is taken after this many bytes of applied entries, or more if it is large. Default 32 MiB.
     /// </summary>
     public long SnapshotLogBytes { get; init; } = 32L << 20;
 
     /// <summary>The largest cache of records, in bytes. By default only the memory of the node limits it.</summary>
     public long MaxCacheBytes { get; init; } = long.MaxValue;
-
-    /// <summary>The pause after a snapshot that could not be written. Milliseconds, default 10,000.</summary>
-    public int SnapshotRetryMs { get; init; } = 10_000;
 
     /// <summary>
     /// Bytes of events that are kept for watchers. A watcher that falls further behind, or is away longer, has a gap.

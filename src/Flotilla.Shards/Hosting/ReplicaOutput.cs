@@ -38,12 +38,6 @@ public sealed class ReplicaOutput
     public List<(ShardId Shard, GroupId Group, MoveMessage Message)> Moves { get; } = [];
 
     /// <summary>
-    /// The state for a snapshot file; null if none is due. Any thread may write it. Report
-    /// <c>Replica.Saves.SnapshotTaken</c> afterwards. At most one snapshot is under way.
-    /// </summary>
-    public StateImage? Image { get; internal set; }
-
-    /// <summary>
     /// A snapshot stream that begins, or null. Open its disk view, and report its first chunk to <c>Raft.StreamSender</c>.
     /// </summary>
     public ImageStream? Stream { get; internal set; }
@@ -81,7 +75,6 @@ public sealed class ReplicaOutput
 
     internal void Clear()
     {
-        Image = null;
         Stream = null;
         ReplacedStore = null;
         Checkpoint = null;

@@ -21,11 +21,11 @@ namespace Flotilla.Shards.Image;
 /// <remarks><code>
 /// head   = the blocks of an image without records (ImageFormat), then parts of these kinds:
 /// staged = 1:u8  source:varint  begin:varint  records:varint  digest:u128 for each slot      (one for each undecided incoming move)
-///          highestKey:bytes                                                                  (since format level 9; may be left out)
+///          highestKey:bytes                                                                  (may be left out)
 /// events = 2:u8  through:varint  next:varint  segment:bytes  longValue:bytes                 (oldest first; may be left out)
 /// counts = 4:u8  bytes, which are:  slots:varint  (slot:varint  records:varint  bytes:varint) for each  database …
-/// keys   = 5:u8  a block of KeyBlocks, from its kind on        (since FormatLevel.HeadSections; the image then has no keys)
-/// quotas = 6:u8  a PrefixCount for each quota of the table     (since FormatLevel.Quotas; only if there are quotas)
+/// keys   = 5:u8  a block of KeyBlocks, from its kind on        (below format level 9, the keys are in the image)
+/// quotas = 6:u8  a PrefixCount for each quota of the table     (only if there are quotas)
 /// database = slot:varint  name:bytes (empty: all others of the slot)  records:varint  expiring:varint  bytes:varint
 /// </code></remarks>
 public sealed class Head
@@ -50,13 +50,7 @@ public sealed class Head
         _staged = [.. moves.Select(static move => (move.Id, move.StagedRecords, move.Digests.ToArray(), move.HighestKey))];
         _quotas = machine.Store.Quotas.Any ? EncodeQuotas(machine.Store.Quotas) : null;
         _events = withEvents ? machine.Events!.Save(maxEventBytes) : [];
-        Level = LevelOf(machine);
     }
-
-    /// <summary>The format level that a release must support to read this head.</summary>
-    public int Level { get; }
-
-    private bool HasSections => Level >= FormatLevel.HeadSections;
 
     /// <summary>Builds the complete image from the parts of a head and its store, without reading any records.</summary>
     /// <exception cref="MalformedImageException">A part is malformed.</exception>
@@ -84,10 +78,9 @@ public sealed class Head
     public IEnumerable<ReadOnlyMemory<byte>> Encode(ArrayBufferWriter<byte> buffer)
     {
         buffer.ResetWrittenCount();
-        var keys = HasSections ? new KeyImage([], 0) : _image.Keys;
 
-        // First the blocks of an image with no records. The buffer is reused for each block.
-        var blocks = new ImageWriter(_image, new BTree(), keys);
+        // First the blocks of an image without records and keys. The buffer is reused for each block.
+        var blocks = new ImageWriter(_image, new BTree(), new KeyImage([], 0));
         while (blocks.TryWrite(buffer))
         {
             yield return buffer.WrittenMemory;
@@ -108,33 +101,18 @@ public sealed class Head
             BeginPart(part, StagedPart, id.Source.Value, id.Begin.Value);
             part.Varint((ulong)records);
             Array.ForEach(digests, part.UInt128);
-            if (highestKey is not null && Level >= FormatLevel.Bookmarks)
+            if (highestKey is not null)
             {
                 part.Bytes(highestKey);
             }
 
             yield return part.Written;
         }
-
-        if (HasSections)
-        {
-            yield break; // The events are in the sections.
-        }
-
-        foreach (var bytes in _events.SelectMany(events => EncodeEvents(events, part)))
-        {
-            yield return bytes;
-        }
     }
 
     /// <summary>The parts that follow those of <see cref="Encode(ArrayBufferWriter{byte})"/>: each page of keys, and of events.</summary>
     public IReadOnlyList<HeadSection> Sections(ArrayBufferWriter<byte> buffer)
     {
-        if (!HasSections)
-        {
-            return [];
-        }
-
         var sections = new List<HeadSection>();
         foreach (var run in _image.Keys.Runs)
         {
@@ -148,16 +126,6 @@ public sealed class Head
         }
 
         return sections;
-    }
-
-    private static int LevelOf(StateMachine machine)
-    {
-        if (machine.Ownership.Time != default)
-        {
-            return FormatLevel.AgreedTime;
-        }
-
-        return machine.Level >= FormatLevel.HeadSections ? FormatLevel.HeadSections : FormatLevel.RecordsOnDisk;
     }
 
     private static byte[] EncodeQuotas(QuotaCounts quotas)
@@ -252,10 +220,3 @@ public sealed class Head
         move.HighestKey = reader.Remaining > 0 ? reader.Bytes().ToArray() : null;
     }
 }
-
-/// <summary>The data that a checkpoint writes to bring a replica's store on disk to the state after an entry.</summary>
-/// <param name="Index">The index of the entry.</param>
-/// <param name="Term">The term of the entry.</param>
-/// <param name="Changes">The changed records and indexes.</param>
-/// <param name="Head">Null below <see cref="FormatLevel.RecordsOnDisk"/>, where the store does not survive a restart.</param>
-public sealed record StateCheckpoint(LogIndex Index, Term Term, StoreCheckpoint Changes, Head? Head);

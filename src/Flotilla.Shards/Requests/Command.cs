@@ -43,10 +43,7 @@ public enum CommandKind : byte
     /// </summary>
     LearnKeys = 9,
 
-    /// <summary>
-    /// Executes several commands for keys of one slot, all or none (<see cref="AtomicBatch"/>). Logs may contain it
-    /// since format level <see cref="FormatLevel.Batches"/>.
-    /// </summary>
+    /// <summary>Executes several commands for keys of one slot, all or none (<see cref="AtomicBatch"/>).</summary>
     Atomic = 10,
 
     /// <summary>
@@ -55,15 +52,12 @@ public enum CommandKind : byte
     /// </summary>
     Check = 11,
 
-    /// <summary>
-    /// Runs Redis commands (<see cref="RedisBatch"/>). Logs may contain it since format level
-    /// <see cref="FormatLevel.RedisCommands"/>.
-    /// </summary>
+    /// <summary>Runs Redis commands (<see cref="RedisBatch"/>).</summary>
     RedisBatch = 12,
 
     /// <summary>
-    /// Gives the record a new version, and <see cref="Command.TtlMs"/> as its time to live. Logs may contain it since format level
-    /// <see cref="FormatLevel.Expiries"/>. Not in atomic batches, whose work it would make unbounded.
+    /// Gives the record a new version, and <see cref="Command.TtlMs"/> as its time to live. Not in atomic batches, whose work it would
+    /// make unbounded.
     /// </summary>
     Expire = 13,
 
@@ -73,10 +67,7 @@ public enum CommandKind : byte
     /// <summary>A blocked Redis client asks for its turn (<see cref="WaitMessage"/>). A log holds none.</summary>
     RedisWait = 15,
 
-    /// <summary>
-    /// A <see cref="TransactionStep"/>. Logs may contain this kind and <c>Settle</c> since format level
-    /// <see cref="FormatLevel.Transactions"/>.
-    /// </summary>
+    /// <summary>A <see cref="TransactionStep"/>.</summary>
     Transact = 16,
 
     /// <summary>A <see cref="Settlement"/>. It has no key. Logs use 17 and 19 to 21 for other kinds.</summary>
@@ -125,10 +116,7 @@ public readonly record struct Command(
     /// </summary>
     public bool FitsRegisters => Kind is CommandKind.Put or CommandKind.Delete && !KeepsExpiry;
 
-    /// <summary>
-    /// The lowest format level at which a log may contain the command (<see cref="ParsedCommand.Level"/>). For a malformed command, only
-    /// its kind counts, because replicas of all releases refuse it.
-    /// </summary>
+    /// <summary>The format level that a shard needs for the command. Replicas of all levels refuse a malformed one.</summary>
     public int Level
     {
         get

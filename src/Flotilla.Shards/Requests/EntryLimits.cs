@@ -5,8 +5,8 @@ using Flotilla.Shards.Requests.Batches;
 namespace Flotilla.Shards.Requests;
 
 /// <summary>
-/// Bounds the time and memory for applying one entry. Since <see cref="FormatLevel.EntryLimits"/> a leader writes its
-/// limits into the entry, so replicas agree whatever their own settings are.
+/// Bounds the time and memory for applying one entry. A leader writes its limits into the entry, so replicas agree whatever
+/// their own settings are.
 /// </summary>
 /// <remarks>Error messages quote the default limits, because only tests change them.</remarks>
 public sealed record EntryLimits

@@ -63,26 +63,8 @@ public readonly record struct ParsedCommand
     /// <summary>The slot to which the command is routed.</summary>
     public Slot Slot { get; }
 
-    /// <summary>The lowest format level at which logs and messages between nodes may contain the command.</summary>
-    public int Level => Kind switch
-    {
-        CommandKind.RedisBatch or CommandKind.RedisRead => Redis?.Level ?? RedisBatch.LevelOf(RedisBatchCodec.FormOf(Command.Value.Span)),
-        CommandKind.RedisWait => FormatLevel.Collections,
-        CommandKind.Transact => Math.Max(LevelOfStep, Redis?.Level ?? FormatLevel.First),
-        CommandKind.Settle => FormatLevel.Transactions,
-        CommandKind.Expire => FormatLevel.Expiries,
-        CommandKind.Atomic => Atomic?.Exists(static item => item.KeepsExpiry) == true ? FormatLevel.Expiries : FormatLevel.Batches,
-        CommandKind.LearnKeys when RestoredKeys.Refusal(Command) is null => RestoredKeys.Read(Command).Max(KeyRecordCodec.LevelOf),
-        _ => Command.KeepsExpiry ? FormatLevel.Expiries : FormatLevel.First,
-    };
-
-    // The format level that a step of a transaction needs, apart from the commands that it carries.
-    private int LevelOfStep => Step switch
-    {
-        { PublishesAtAnchor: true } => FormatLevel.LoggedMessages,
-        { Overwritten.Count: > 0 } => FormatLevel.MergedWrites,
-        _ => FormatLevel.Transactions,
-    };
+    /// <summary>The format level that a shard needs for the command.</summary>
+    public int Level => Redis?.Level ?? FormatLevel.Oldest;
 
     /// <summary>Parses a command. The parts are slices of its value.</summary>
     /// <exception cref="MalformedPayloadException">The value is not valid for the command's kind.</exception>

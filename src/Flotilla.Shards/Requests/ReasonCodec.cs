@@ -60,7 +60,7 @@ internal static class ReasonCodec
         };
     }
 
-    // A batch that has run has at least one reply. Below FormatLevel.EntryLimits, a batch that has not run gives no cause.
+    // A batch that has run has at least one reply. In old entries, a batch that has not run gives no cause.
     public static Reason? DecodeOfBatch(in CommandResult result) => result is { Code: ResultCode.Ok, Value.IsEmpty: true }
         ? new Reason.NotRun(IsSentinel(result.Version) ? (NotRunCause)result.Version.Counter : NotRunCause.Unknown)
         : Decode(in result);

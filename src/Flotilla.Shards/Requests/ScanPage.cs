@@ -28,18 +28,18 @@ public sealed record ScanPage(ResultCode Code, IReadOnlyList<Record> Records, bo
     internal bool MeetsHold { get; init; }
 
     /// <summary>
-    /// If it was asked for: an encoded <c>ShardMoment</c>, which identifies the state that was read. Empty from earlier releases, and in
-    /// the modes quorum and async.
+    /// If it was asked for: an encoded <c>ShardMoment</c>, which identifies the state that was read. Empty in the modes
+    /// quorum and async.
     /// </summary>
     public ReadOnlyMemory<byte> Moment { get; init; }
 
     /// <summary>
     /// For <see cref="ScanRequest.Keys"/>: a hash over the missing keys. If two pages have the same hash, those keys were missing for the
-    /// whole time between the two reads. 0 below <see cref="FormatLevel.Transactions"/>.
+    /// whole time between the two reads.
     /// </summary>
     public ulong Absences { get; init; }
 
-    /// <summary>The shard's wall time at the read, in Unix milliseconds. 0 from earlier releases, and in quorum and async.</summary>
+    /// <summary>The shard's wall time at the read, in Unix milliseconds. 0 in quorum and async.</summary>
     public long TimeMs { get; init; }
 
     /// <summary>The page for a client: its expiry times are wall times instead of log times.</summary>

@@ -30,7 +30,7 @@ namespace Flotilla.Shards.State;
 /// </code>Every count is a varint.</remarks>
 internal static class OwnershipCodec
 {
-    // Releases up to 1.6.0 stored the shard's weight on the ring in the second byte. No command changed it, so it is always 100.
+    // Old releases stored the shard's weight on the ring in the second byte. No command changed it, so it is always 100.
     private const int FormerWeight = 100;
     private const byte FirstFormatWithMode = 4;
 

@@ -45,9 +45,7 @@ namespace Flotilla.Shards.State;
 /// sessions that were opened later end, and moves that began later are forgotten. Until a replica has applied that entry, watches and
 /// stale reads do not see the doubtful ones (<c>Replica.AwaitsRecovery</c>).</item>
 /// </list>
-/// <para>A shard that was never renewed has the mode epochs 0, 1, 2 … and no mark. Clients rely on that (<c>LogKeys</c>). Below
-/// <see cref="FormatLevel.Renewal"/> nothing is renewed. Rule 7 holds from
-/// <see cref="FormatLevel.Recovery"/> on.</para>
+/// <para>A shard that was never renewed has the mode epochs 0, 1, 2 … and no mark. Clients rely on that (<c>LogKeys</c>).</para>
 /// </remarks>
 /// <param name="ModeEpoch">The lowest mode epoch of later versions, except in the register epoch that runs.</param>
 /// <param name="Id">Identifies the renewal; 0 for none.</param>

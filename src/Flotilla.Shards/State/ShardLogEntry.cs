@@ -29,10 +29,7 @@ public closed record ShardLogEntry
     /// <summary>Source: cancels a move that is not frozen.</summary>
     public sealed record Cancel(LogIndex Move) : ShardLogEntry;
 
-    /// <summary>
-    /// Source: tells the next leader where to continue (<see cref="MoveJournal"/>). It changes no state. Only at format level
-    /// <see cref="FormatLevel.Bookmarks"/> and above.
-    /// </summary>
+    /// <summary>Source: tells the next leader where to continue (<see cref="MoveJournal"/>). It changes no state.</summary>
     /// <param name="Move">The move.</param>
     /// <param name="Through">The target has the changes up to this entry. 0 withdraws the last bookmark.</param>
     /// <param name="From">The first key that the target may lack.</param>
@@ -78,12 +75,12 @@ public closed record ShardLogEntry
     public sealed record Accept(MoveId Id, MoveAttempt Attempt, uint Chunks, UInt128 Digest, long LogTimeMs) : ShardLogEntry
     {
         /// <summary>
-        /// The source's last renewal of versions, which the target adopts if its own is older. None below format level
-        /// <see cref="FormatLevel.Renewal"/>. Only its mode epoch and id are in the log.
+        /// The source's last renewal of versions, which the target adopts if its own is older. Only its mode epoch and id are
+        /// in the log.
         /// </summary>
         public Renewal Renewal { get; init; }
 
-        /// <summary>The source's <see cref="ShardTime.ReachedMs"/> at the Freeze; 0 below <see cref="FormatLevel.AgreedTime"/>.</summary>
+        /// <summary>The source's <see cref="ShardTime.ReachedMs"/> at the Freeze; 0 in old entries.</summary>
         public long ReachedWallMs { get; init; }
     }
 
@@ -107,7 +104,7 @@ public closed record ShardLogEntry
 
     /// <summary>
     /// Sets the version of the ring for the shard's slots, and whether the shard pauses new moves. The version never decreases:
-    /// a lower one only changes the pause. Only at format level <see cref="FormatLevel.Ring"/> and above.
+    /// a lower one only changes the pause.
     /// </summary>
     public sealed record SetRing(int Version, bool IsPaused) : ShardLogEntry;
 
@@ -126,8 +123,7 @@ public closed record ShardLogEntry
     /// <summary>
     /// Replaces pages of the document of users and permissions. The step has an effect only if the resulting document has this version, the
     /// version is above the current one, and the shard is not retired. So if two changes are based on the same document, the second has no
-    /// effect. The step also applies while a register epoch runs. Only at format level <see cref="FormatLevel.Access"/> and above; below
-    /// <see cref="FormatLevel.ManyUsers"/> there is one page.
+    /// effect. The step also applies while a register epoch runs.
     /// </summary>
     /// <param name="Version">The version of the document afterwards.</param>
     /// <param name="Document">
@@ -136,44 +132,34 @@ public closed record ShardLogEntry
     public sealed record SetAccess(ulong Version, ReadOnlyMemory<byte> Document) : ShardLogEntry;
 
     /// <summary>
-    /// Begins new versions and watch positions (<see cref="Renewal"/>), unless the last renewal has the same id. Only at format level
-    /// <see cref="FormatLevel.Renewal"/> and above. From <see cref="FormatLevel.RenewedSlots"/> on, the step cancels the moves from here,
-    /// and has no effect while slots are frozen or a transaction is prepared.
+    /// Begins new versions and watch positions (<see cref="Renewal"/>), unless the last renewal has the same id. From
+    /// <see cref="FormatLevel.RenewedSlots"/> on, the step cancels the moves from here, and has no effect while slots are frozen or a
+    /// transaction is prepared.
     /// </summary>
     /// <param name="Above">A mode epoch of the lost data that new versions must exceed, or 0.</param>
     /// <param name="Id">A random number that identifies the renewal, never 0.</param>
     public sealed record Renew(uint Above, ulong Id) : ShardLogEntry;
 
-    /// <summary>
-    /// Pauses the time of a slot for a script (<c>HeldSlots</c>). Only at format level <see cref="FormatLevel.ScriptGuards"/> and above.
-    /// </summary>
+    /// <summary>Pauses the time of a slot for a script (<c>HeldSlots</c>).</summary>
     /// <param name="Slot">The slot.</param>
     /// <param name="UntilMs">The log time at which the hold ends at the latest. 0 ends an existing hold.</param>
     public sealed record Hold(Slot Slot, long UntilMs) : ShardLogEntry;
 
     /// <summary>
     /// Replaces the table of quotas by a newer one. In the modes quorum and async it has no effect, and neither has a switch to these
-    /// while there are quotas. Only at format level <see cref="FormatLevel.Quotas"/> and above.
+    /// while there are quotas.
     /// </summary>
     public sealed record SetQuotas(QuotaTable Table) : ShardLogEntry;
 
-    /// <summary>
-    /// Corrects the shard's wall time, and leaves its log time alone (<see cref="ShardTime"/>). Only at format level
-    /// <see cref="FormatLevel.AgreedTime"/> and above.
-    /// </summary>
+    /// <summary>Corrects the shard's wall time, and leaves its log time alone (<see cref="ShardTime"/>).</summary>
     /// <param name="OffsetMs">The log time minus the wall time, from this entry on.</param>
     public sealed record SetOffset(long OffsetMs) : ShardLogEntry;
 
-    /// <summary>
-    /// Evicts records under cache quotas (<c>Eviction</c>). Only at format level <see cref="FormatLevel.Quotas"/> and above.
-    /// </summary>
+    /// <summary>Evicts records under cache quotas (<c>Eviction</c>).</summary>
     /// <param name="Victims">The keys of the records, with the versions that the leader has seen.</param>
     public sealed record Evict(IReadOnlyList<(ReadOnlyMemory<byte> Key, Version Version)> Victims) : ShardLogEntry;
 
-    /// <summary>
-    /// Gives up slots that another shard owns under higher epochs (<c>MissedMoves</c>). Only at format level
-    /// <see cref="FormatLevel.Recovery"/> and above.
-    /// </summary>
+    /// <summary>Gives up slots that another shard owns under higher epochs (<c>MissedMoves</c>).</summary>
     /// <param name="OwnerShard">The shard that owns the slots.</param>
     /// <param name="Owner">The owner's group.</param>
     /// <param name="Slots">The slots with their epochs at the owner. Only slots that this shard has under a lower epoch are given

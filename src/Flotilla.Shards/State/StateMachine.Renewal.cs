@@ -38,7 +38,7 @@ public sealed partial class StateMachine
     // Renews the versions if this configuration entry begins a recovery, which its special term shows (Raft.Recovery.cs).
     private IEnumerable<Pause> RenewAfterRecovery(Entry entry, Configuration configuration)
     {
-        if (configuration.Level >= FormatLevel.Renewal && Raft.Raft.RecoveredAtMs(LastTerm, entry.Term) is { } requestedMs)
+        if (configuration.Level >= ReplayRule.Renewal && Raft.Raft.RecoveredAtMs(LastTerm, entry.Term) is { } requestedMs)
         {
             var wallMs = Math.Max(Ownership.Time.ToWall(LogTimeMs), requestedMs);
             var renewal = Renewal.Next(EpochToExceed, above: 0, id: entry.Term.Value, wallMs);

@@ -96,7 +96,7 @@ public sealed partial class StateMachine
     /// <summary>The term of the last applied entry; 0 before the first.</summary>
     public Term LastTerm { get; private set; }
 
-    /// <summary>The running checksum of the applied entries and their effects; none below <see cref="FormatLevel.Checksums"/>.</summary>
+    /// <summary>The running checksum of the applied entries and their effects; none below <see cref="ReplayRule.Checksums"/>.</summary>
     public Checksum Checksum => _store.Checksum == 0 ? default : new(LastApplied, _store.Checksum);
 
     /// <summary>The highest stamp applied, in milliseconds since the Unix epoch; 0 before the first. Never decreases.</summary>
@@ -214,7 +214,7 @@ public sealed partial class StateMachine
     /// <summary>Completes an entry once all of it is applied.</summary>
     internal void EndEntry(in Entry entry)
     {
-        _store.EndEntry(entry, LogTimeMs, counts: Level >= FormatLevel.Checksums);
+        _store.EndEntry(entry, LogTimeMs, counts: Level >= ReplayRule.Checksums);
         History.RecentChanges.EndEntry(entry.Index);
         LastApplied = entry.Index;
         LastTerm = entry.Term;
@@ -226,7 +226,7 @@ public sealed partial class StateMachine
     /// </summary>
     /// <param name="configuration">The group's configuration as of <see cref="LastApplied"/>, which becomes part of the
     /// image. Up to <see cref="StateImage.MaxConfigurationBytes"/>; must never change.</param>
-    /// <param name="forBackup">Leaves out what 1.0.0 can't read: renewal, checksum, transactions, guards, quotas, long results.</param>
+    /// <param name="forBackup">Leaves out what no restore uses: renewal, checksum, transactions, guards, quotas, long results.</param>
     /// <exception cref="InvalidOperationException"><see cref="MayTakeImage"/> is false.</exception>
     public StateImage TakeImage(ReadOnlyMemory<byte> configuration, bool forBackup = false)
     {
@@ -330,12 +330,8 @@ public sealed partial class StateMachine
     /// Finds the stored result of a write in a session or under an idempotency key, if the write was executed. Changes nothing.
     /// </summary>
     /// <param name="command">The write.</param>
-    /// <param name="outlived">
-    /// Also finds results whose key ended only because of a jump of log time, below <see cref="FormatLevel.Outages"/>. Only for
-    /// retries, since a client may use a key again after its life.
-    /// </param>
     /// <param name="answer">The stored result. Its version is correct only if <see cref="KnowsVersionOf"/>.</param>
-    internal bool TryRecall(in Command command, bool outlived, out CommandResult answer)
+    internal bool TryRecall(in Command command, out CommandResult answer)
     {
         answer = default;
         var slot = Slot.Of(command.Key.Span);
@@ -343,8 +339,7 @@ public sealed partial class StateMachine
         {
             WriteIdentity.InSession once => MoveRules.SessionKeyOf(once, slot) is { } key
                 && Sessions.TryRecall(key, once, slot, LogTimeMs, out answer),
-            WriteIdentity.ByKey once => IdempotencyKeys.TryRecall(once, in command, slot, LogTimeMs, out answer)
-                || (outlived && Lifetimes.TryRecallOutlived(once, in command, slot, LogTimeMs, out answer)),
+            WriteIdentity.ByKey once => IdempotencyKeys.TryRecall(once, in command, slot, LogTimeMs, out answer),
             _ => false,
         };
         if (isKnown && KnowsVersionOf(in command))

@@ -79,7 +79,7 @@ public static class IdentityFile
             {
                 throw new DataDirectoryException(
                     $"{path} says that the data are at format level {identity.Level}; "
-                    + $"this program reads levels {FormatLevel.Oldest} to {FormatLevel.Newest}. "
+                    + $"this program reads levels {FormatLevel.First} to {FormatLevel.Newest}. "
                     + "Nothing was changed. Start the node with the release that ran before, or a later one.");
             }
 
@@ -187,7 +187,7 @@ public static class IdentityFile
             json.WriteNumber("ring", genesis.Ring);
         }
 
-        if (genesis.Level > FormatLevel.Ring)
+        if (genesis.Level > ReplayRule.Ring)
         {
             json.WriteNumber("level", genesis.Level);
         }

@@ -1,6 +1,5 @@
 using Flotilla.Data.Cache;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
 using Flotilla.Shards.Image;
 using Flotilla.Shards.State;
 
@@ -43,9 +42,6 @@ public sealed class ImageImport
 
     /// <summary>Whether the last block was added, and the image's counts match what its first block announced.</summary>
     public bool IsComplete => _image.IsComplete;
-
-    /// <summary>The format level of the image's shard; null before the first block.</summary>
-    public int? Level => ConfigurationCodec.Decode(_image.Configuration.Span)?.Level;
 
     /// <summary>Adds the next block, without using the disk.</summary>
     /// <exception cref="IOException">The block is malformed.</exception>

@@ -14,23 +14,12 @@ namespace Flotilla.Storage.Records;
 /// <param name="Configuration">The group's configuration at that index.</param>
 public sealed record LoadedState(SnapshotMeta Meta, StateMachine Machine, CachedStore Store, Configuration Configuration)
 {
-    /// <summary>
-    /// The state from which a group's log continues after a start; null if the log needs none. This is normally the group's checkpoint,
-    /// which loads immediately. A snapshot still exists only if it is newer, and in that case it is imported.
-    /// </summary>
-    /// <exception cref="IOException">The state is damaged or older than the log's beginning, or the disk is full.</exception>
-    public static LoadedState? Recover(RecordStores stores, SnapshotStore snapshots, GroupId group, RaftRecovery log, long commitBytes)
+    /// <summary>The checkpoint from which a group's log continues after a start; null if the log needs none.</summary>
+    /// <exception cref="IOException">The state is damaged, or older than the log's beginning.</exception>
+    public static LoadedState? Recover(RecordStores stores, GroupId group, RaftRecovery log)
     {
         ArgumentNullException.ThrowIfNull(stores);
-        ArgumentNullException.ThrowIfNull(snapshots);
         ArgumentNullException.ThrowIfNull(log);
-        if (snapshots.Latest(group) is { } snapshot)
-        {
-            _ = snapshots.Recover(group, log);
-            using var import = new SnapshotImport(stores, snapshots, snapshot, commitBytes);
-            return import.Finish();
-        }
-
         if (stores.Recover(group, log.Base.Index) is not { } state)
         {
             return null;
@@ -40,8 +29,7 @@ public sealed record LoadedState(SnapshotMeta Meta, StateMachine Machine, Cached
         var name = $"The checkpoint of group {group}";
         try
         {
-            var meta = new SnapshotMeta(state.Index, state.Term, Id: 0, Bytes: 0) { IsCheckpoint = true };
-            return Of(meta, Head.Read(stores.HeadOf(state), store), store, name);
+            return Of(new SnapshotMeta(state.Index, state.Term), Head.Read(stores.HeadOf(state), store), store, name);
         }
         catch (MalformedImageException e)
         {

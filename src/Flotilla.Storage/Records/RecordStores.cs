@@ -138,7 +138,7 @@ public sealed class RecordStores
         {
             throw new DamagedRecordsException(
                 $"The log of group {group} begins after entry {logBase}, but its records end at entry {index}. "
-                + "The folder 'records' was replaced, or its file MANIFEST was truncated, or a snapshot is missing.");
+                + "The folder 'records' was replaced, or its file MANIFEST was truncated, or a file in the folder 'snapshots' is missing.");
         }
 
         return state;
@@ -240,8 +240,7 @@ public sealed class RecordStores
                 .ToDictionary(static state => state.Group);
             var dropped = _storesToDrop.Concat(checkpoints.Select(StoreReplacedBy).OfType<uint>()).ToList();
 
-            // Release 1.9.0 can repair a failed commit only if it has one file. Compression begins once that release can't return.
-            _risingKeys.Find(Disk.Compresses ? checkpoints : []);
+            _risingKeys.Find(checkpoints);
             var headBytes = new Dictionary<uint, long>();
             var sections = new Dictionary<uint, StoredSections>();
             Disk.Commit(batch =>

@@ -40,9 +40,9 @@ public sealed record ReplicaCheckpoint(
     public static ReplicaCheckpoint Of(GroupId group, StateCheckpoint state, ArrayBufferWriter<byte> buffer)
     {
         ArgumentNullException.ThrowIfNull(state);
-        return new(group, state.Index, state.Term, state.Changes, state.Head?.Encode(buffer))
+        return new(group, state.Index, state.Term, state.Changes, state.Head.Encode(buffer))
         {
-            Sections = state.Head?.Sections(buffer) ?? [],
+            Sections = state.Head.Sections(buffer),
         };
     }
 }

@@ -13,9 +13,3 @@ public sealed class SnapshotFormatException(string message) : IOException(messag
 /// A snapshot that the log needs is missing. The message names the file, and says how to rebuild the node from its peers.
 /// </summary>
 public sealed class SnapshotMissingException(string message) : IOException(message);
-
-/// <summary>
-/// A received snapshot is damaged, or differs from its announcement. It was deleted, and this node's own state has not changed.
-/// The sender may retry.
-/// </summary>
-public sealed class SnapshotRefusedException(string message) : IOException(message);

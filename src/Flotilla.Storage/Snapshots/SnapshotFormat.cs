@@ -22,24 +22,7 @@ internal static class SnapshotFormat
 
     internal const int HeaderBytes = 64;
 
-    /// <summary>The shortest file: one without blocks.</summary>
-    internal const int MinFileBytes = HeaderBytes + BlockFormat.FooterBytes;
-
     private static ReadOnlySpan<byte> Magic => "FLTSNP\r\n"u8;
-
-    /// <summary>Writes the header and returns its checksum, which the checksum of the first block continues.</summary>
-    public static uint WriteHeader(Span<byte> to, SnapshotInfo info)
-    {
-        to = to[..HeaderBytes];
-        to.Clear();
-        Magic.CopyTo(to);
-        BinaryPrimitives.WriteUInt32LittleEndian(to[8..], Version);
-        BinaryPrimitives.WriteUInt64LittleEndian(to[16..], info.Group.Value);
-        BinaryPrimitives.WriteUInt64LittleEndian(to[24..], info.Index.Value);
-        BinaryPrimitives.WriteUInt64LittleEndian(to[32..], info.Term.Value);
-        BinaryPrimitives.WriteUInt64LittleEndian(to[40..], info.Id);
-        return BlockFormat.WriteChecksum(to, 0);
-    }
 
     /// <summary>Whether the bytes start like a snapshot of any version. Returns the version.</summary>
     public static bool TryReadVersion(ReadOnlySpan<byte> from, out uint version)

@@ -1,84 +1,61 @@
+using System.Buffers;
+using Flotilla.Machines.Disk;
+using Flotilla.Raft;
+using Flotilla.Shards.Image;
 using Flotilla.Storage.Records;
 
 namespace Flotilla.Storage.Snapshots;
 
 /// <summary>
-/// Copies a snapshot file into a new store (a replica's key range in RocksDB), in several commits, so that the snapshot need not fit
-/// into memory. The store becomes the replica's durable state only with the replica's next checkpoint. Until then, a restart imports
-/// the file again. One thread at a time, which may block.
+/// Turns a snapshot file, in which format levels below 9 kept a replica's state, into a checkpoint. A snapshot has only committed
+/// entries, so a node can do this alone, before Raft starts.
 /// </summary>
-public sealed class SnapshotImport : IDisposable
+/// <remarks>
+/// The records go into a new store in several commits, so that they need not fit into memory. The last commit gives the store its head,
+/// and only then is the file deleted. After a crash at any point, the next start finds either the file or the checkpoint.
+/// </remarks>
+internal static class SnapshotImport
 {
-    private readonly RecordStores _stores;
-    private readonly SnapshotReader _file;
-    private readonly ImageImport _import;
-    private readonly long _commitBytes;
-    private bool _isAtEndOfFile;
-    private bool _isFinished;
-
-    /// <summary>Opens a snapshot, which then stays until this is disposed.</summary>
-    public SnapshotImport(RecordStores stores, SnapshotStore snapshots, SnapshotInfo info, long commitBytes)
+    /// <summary>Imports a file and deletes it. Blocks.</summary>
+    /// <param name="disk">The folder of the file.</param>
+    /// <param name="snapshot">The file.</param>
+    /// <param name="stores">The node's stores.</param>
+    /// <param name="commitBytes">About how many bytes of records wait in memory for one commit.</param>
+    /// <exception cref="IOException">The file is damaged, or the disk is full.</exception>
+    public static void Run(IDisk disk, SnapshotInfo snapshot, RecordStores stores, long commitBytes)
     {
-        ArgumentNullException.ThrowIfNull(snapshots);
-        ArgumentNullException.ThrowIfNull(info);
-        _stores = stores;
-        _commitBytes = commitBytes;
-        _file = snapshots.OpenRead(info);
-        _import = new ImageImport(stores, info.Group, info.Meta, $"The snapshot {info.FileName}");
-    }
-
-    /// <summary>The bytes of keys and values so far.</summary>
-    public long Bytes => _import.Store.Records.Bytes;
-
-    /// <summary>All records are on disk.</summary>
-    public bool IsDone => _isAtEndOfFile && _import.Store.UnwrittenBytes == 0;
-
-    /// <summary>Reads blocks until enough records for one commit are in memory, and commits them.</summary>
-    public void Continue()
-    {
-        byte[] block = [];
-        while (!_isAtEndOfFile && _import.Store.UnwrittenBytes < _commitBytes)
+        var meta = new SnapshotMeta(snapshot.Index, snapshot.Term);
+        var import = new ImageImport(stores, snapshot.Group, meta, $"The snapshot {disk.PathOf(snapshot.FileName)}");
+        try
         {
-            if (!_file.TryRead(out var bytes))
-            {
-                _isAtEndOfFile = true;
-                break;
-            }
-
-            if (block.Length < bytes.Length)
-            {
-                block = new byte[2 * bytes.Length]; // Twice the size, so that the buffer rarely grows again.
-            }
-
-            bytes.CopyTo(block);
-            _import.Add(block.AsMemory(0, bytes.Length));
+            CopyRecords(disk, snapshot, import, stores, commitBytes);
+            var state = import.Finish();
+            var checkpoint = StateCheckpoint.OfImport(state.Machine, state.Configuration);
+            stores.Commit(ReplicaCheckpoint.Of(snapshot.Group, checkpoint, new ArrayBufferWriter<byte>()));
+        }
+        finally
+        {
+            import.Store.EvictAll(); // The replica loads the checkpoint into a cache of its own.
         }
 
-        var records = _import.TakePart();
-        _stores.Commit(records);
-        records.Changes.Committed();
+        disk.Delete(snapshot.FileName);
     }
 
-    /// <summary>Copies the rest, and returns the state.</summary>
-    public LoadedState Finish()
+    private static void CopyRecords(IDisk disk, SnapshotInfo snapshot, ImageImport import, RecordStores stores, long commitBytes)
     {
-        while (!IsDone)
+        using var file = new SnapshotReader(disk, snapshot);
+        var buffer = new ArrayBufferWriter<byte>();
+        while (file.TryRead(out var block))
         {
-            Continue();
-        }
-
-        var state = _import.Finish(); // If this throws, Dispose must still give up the store.
-        _isFinished = true;
-        return state;
-    }
-
-    /// <summary>Closes the snapshot, and gives up the store unless <see cref="Finish"/> has handed it out.</summary>
-    public void Dispose()
-    {
-        _file.Dispose();
-        if (!_isFinished)
-        {
-            _stores.Abandon(_import.Store.Number);
+            buffer.ResetWrittenCount();
+            buffer.Write(block);
+            import.Add(buffer.WrittenMemory);
+            if (import.Store.UnwrittenBytes >= commitBytes)
+            {
+                var records = import.TakePart();
+                stores.Commit(records);
+                records.Changes.Committed();
+            }
         }
     }
 }

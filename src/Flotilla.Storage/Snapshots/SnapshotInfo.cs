@@ -19,16 +19,6 @@ public sealed record SnapshotInfo(GroupId Group, LogIndex Index, Term Term, ulon
             CultureInfo.InvariantCulture,
             $"{Group.Value:x16}-{Index.Value:D20}-{Term.Value:D20}-{Id:x16}{Extension}");
 
-    /// <summary>The description that Raft uses.</summary>
-    public SnapshotMeta Meta => new(Index, Term, Id, Bytes);
-
-    /// <summary>Creates it from Raft's description.</summary>
-    public static SnapshotInfo Of(GroupId group, SnapshotMeta meta)
-    {
-        ArgumentNullException.ThrowIfNull(meta);
-        return new SnapshotInfo(group, meta.Index, meta.Term, meta.Id, meta.Bytes);
-    }
-
     /// <inheritdoc/>
     public override string ToString() => $"{Group}@{Index}/{Term} {Id:x16} ({Bytes} bytes)";
 

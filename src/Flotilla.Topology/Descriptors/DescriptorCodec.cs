@@ -26,7 +26,7 @@ public static class DescriptorCodec
     /// <summary>The first byte of a sealed descriptor.</summary>
     internal const byte Kind = (byte)'S';
 
-    /// <summary>The value of the field in which releases up to 1.6.0 had the shard's weight on the ring. No command ever set it.</summary>
+    /// <summary>The value of the field in which old releases had the shard's weight on the ring. No command ever set it.</summary>
     private const int Weight = 100;
 
     /// <summary>The highest shard number.</summary>

@@ -4,10 +4,10 @@ using Flotilla.Topology.Sealing;
 
 namespace Flotilla.Topology.Gossip;
 
-/// <summary>A node's load, as far as it decides where leaders go. Two bits of its record, which earlier releases ignore.</summary>
+/// <summary>A node's load, as far as it decides where leaders go. Two bits of its record.</summary>
 public enum NodeLoad : byte
 {
-    /// <summary>The node reports no load and always keeps leaders spread, because of a flag or because it runs 1.5.0 or earlier.</summary>
+    /// <summary>The node reports no load and always keeps leaders spread, because of a flag.</summary>
     Untold = 0,
 
     /// <summary>The load has been low for long enough, so leaders may be gathered on one node.</summary>
@@ -20,7 +20,7 @@ public enum NodeLoad : byte
     Busy = 3,
 }
 
-/// <summary>What a node reports about its zone and its disk, for the placement of replicas. Earlier releases report nothing.</summary>
+/// <summary>What a node reports about its zone and its disk, for the placement of replicas.</summary>
 /// <param name="Zone">The node's zone; null if its replicas move only on request.</param>
 /// <param name="IsCrowded">The node's records use so much of its capacity that replicas should move away. Only with a zone.</param>
 /// <param name="SpareBytes">About how many more bytes of records the node accepts for rebalancing. Only with a zone.</param>
@@ -69,7 +69,7 @@ public sealed record NodeRecord(
     /// <summary>The node's zone and the state of its disk.</summary>
     public NodeTraits Traits { get; init; }
 
-    /// <summary>The node has begun a graceful shutdown, so clients should use another one. Earlier releases ignore this bit.</summary>
+    /// <summary>The node has begun a graceful shutdown, so clients should use another one.</summary>
     public bool IsShuttingDown { get; init; }
 
     /// <summary>The first revision of a boot. Boot numbers go up to 2^43.</summary>

@@ -13,7 +13,7 @@ namespace Flotilla.Wire.Peers;
 public sealed record JoinRequestMessage(uint Version, NodeId Node, Incarnation Incarnation)
 {
     /// <summary>The release of the new node.</summary>
-    public Release Release { get; init; } = Release.Own;
+    public Release Release { get; init; } = Release.Serving;
 }
 
 /// <summary>
@@ -38,7 +38,7 @@ public sealed record JoinAnswer(
 
     /// <summary>
     /// The initial format level (<see cref="Genesis.LevelOf"/>). A part of the hash if it was above
-    /// <see cref="FormatLevel.Ring"/>.
+    /// level 3.
     /// </summary>
     public int FirstLevel { get; init; } = FormatLevel.First;
 

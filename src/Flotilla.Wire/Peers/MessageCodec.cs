@@ -239,7 +239,7 @@ internal static class MessageCodec
         Index = message.Snapshot.Index.Value,
         LastTerm = message.Snapshot.Term.Value,
         Id = message.Snapshot.Id,
-        IsStream = message.Snapshot.IsStream,
+        IsStream = true,
         IsUrgent = message.IsUrgent,
         TotalBytes = (ulong)message.Snapshot.Bytes,
         Offset = (ulong)message.Offset,
@@ -252,11 +252,8 @@ internal static class MessageCodec
     {
         var totalBytes = Check.NonNegative(proto.TotalBytes);
         Check.That(proto.Index > 0 && proto.LastTerm > 0 && proto.LastTerm <= term.Value, "a snapshot's last entry cannot be");
-
-        // The range of a chunk is checked only for a snapshot that is not streamed. The subtraction avoids an overflow.
-        var isWithinSnapshot = proto.Offset <= proto.TotalBytes && (ulong)proto.Data.Length <= proto.TotalBytes - proto.Offset;
-        Check.That(proto.IsStream || isWithinSnapshot, "a chunk of a snapshot is past its end");
-        var snapshot = new SnapshotMeta(new(proto.Index), new(proto.LastTerm), proto.Id, totalBytes) { IsStream = proto.IsStream };
+        Check.That(proto.IsStream, "a snapshot is not a stream");
+        var snapshot = new SnapshotMeta(new(proto.Index), new(proto.LastTerm), proto.Id, totalBytes);
         return new InstallSnapshot(
             term, snapshot, Check.NonNegative(proto.Offset), proto.Data.Memory, proto.Crc, new Incarnation(proto.ReceiverIncarnation))
         {

@@ -241,7 +241,7 @@ public sealed record Hello(
     public ulong Process { get; init; }
 
     /// <summary>
-    /// The flags with which the cluster was started, one a line, for people; null for a router, and for an earlier release.
+    /// The flags with which the cluster was started, one a line, for people; null for a router.
     /// </summary>
     public string? FirstFlags { get; init; }
 
@@ -251,7 +251,7 @@ public sealed record Hello(
     /// </summary>
     public ulong AssignedBootstrapId { get; init; }
 
-    /// <summary>The node's data directory joined an existing cluster, so it has not begun one. False for an earlier release.</summary>
+    /// <summary>The node's data directory joined an existing cluster, so it has not begun one.</summary>
     public bool HasJoined { get; init; }
 
     /// <summary>How many streams the process can serve for one peer: one for each of its event loops.</summary>

@@ -3,8 +3,7 @@ namespace Flotilla.Wire.Peers;
 /// <summary>
 /// The kinds of pub/sub items that one node sends to another.
 /// <para>To count the subscribers of a message, the sender marks it as <see cref="Held"/>, and follows it with a
-/// <see cref="Question"/>. The receiver sends an <see cref="Answer"/>, and delivers the message after the <see cref="Release"/>. Kinds
-/// from <see cref="Held"/> on go only to releases that read format level 8.</para>
+/// <see cref="Question"/>. The receiver sends an <see cref="Answer"/>, and delivers the message after the <see cref="Release"/>.</para>
 /// </summary>
 public enum PublicationKind : byte
 {

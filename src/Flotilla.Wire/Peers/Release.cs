@@ -12,10 +12,16 @@ namespace Flotilla.Wire.Peers;
 /// <param name="Newest">The highest one.</param>
 public sealed record Release(string Name, int Oldest, int Newest)
 {
+    /// <summary>The release whose newest format level is <see cref="FormatLevel.Oldest"/>. A rolling upgrade starts from it.</summary>
+    public const string NameOfPrevious = "1.10.0";
+
     private const int CommitDigits = 7;
 
-    /// <summary>This program's release.</summary>
-    public static Release Own { get; } = new(NameOf(Assembly.GetEntryAssembly()), FormatLevel.Oldest, FormatLevel.Newest);
+    /// <summary>This program's release. It reads every level, and 1.10.0 shares pub/sub messages only with a peer that says so.</summary>
+    public static Release Own { get; } = new(NameOf(Assembly.GetEntryAssembly()), FormatLevel.First, FormatLevel.Newest);
+
+    /// <summary>This program's release with the levels at which it serves. It joins no cluster at another one.</summary>
+    public static Release Serving { get; } = Own with { Oldest = FormatLevel.Oldest };
 
     /// <summary>Stands for a process that does not name its release.</summary>
     public static Release BeforeLevels { get; } = new("1.0.0", FormatLevel.First, FormatLevel.First);
@@ -35,12 +41,12 @@ public sealed record Release(string Name, int Oldest, int Newest)
 
         if (level > Newest)
         {
-            return $"runs release {Name}, which reads format levels up to {Newest}; the cluster is at level {level}, "
-                + $"since its upgrade was finished: start it with release {Own.Name} or later";
+            return $"runs release {Name}, which reads format levels up to {Newest}; the cluster is at level {level}: "
+                + $"start it with release {Own.Name} or later";
         }
 
-        return $"runs release {Name}, which reads format levels from {Oldest} on; the cluster is at level {level}: "
-            + "start it with the release that ran before, and finish the upgrade to that first (flotilla upgrade finish)";
+        return $"runs release {Name}, which serves from format level {Oldest} on; the cluster is at level {level}: "
+            + $"upgrade the cluster to {NameOfPrevious} and run flotilla upgrade finish, or stop all nodes and start them with {Name}";
     }
 
     /// <inheritdoc/>

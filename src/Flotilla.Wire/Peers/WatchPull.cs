@@ -52,13 +52,13 @@ public enum PullCode : byte
 /// <param name="Filter">The keys to watch.</param>
 /// <param name="MaxBytes">The approximate size of the reply in bytes, 1 to 1 MiB. There is at least one event, whatever its size.</param>
 /// <param name="Move">For a freeze: the move, identified by its first entry.</param>
-/// <param name="Group">The group that is meant, since two can have one shard number. Earlier releases name none.</param>
+/// <param name="Group">The group that is meant, since two can have one shard number.</param>
 public sealed record WatchPull(
     PullKind Kind, EventPosition From, EventFilter Filter, int MaxBytes, LogIndex Move = default, GroupId Group = default)
 {
     /// <summary>
     /// Hashes of keys and prefixes that the sender's watches want, in any shard. For some seconds, the receiver keeps their values even if
-    /// a burst of writes pushes them out of its history. Earlier releases ignore them.
+    /// a burst of writes pushes them out of its history.
     /// </summary>
     public IReadOnlyList<ulong> WatchedFilters { get; init; } = [];
 

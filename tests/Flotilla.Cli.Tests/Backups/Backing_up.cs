@@ -4,6 +4,7 @@ using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
 using Flotilla.Node;
+using Flotilla.Primitives;
 using Flotilla.Shards.Requests;
 
 namespace Flotilla.Cli.Tests.Backups;
@@ -175,6 +176,19 @@ public sealed class Backing_up
         Assert.Contains("refused the record b", restore.Err, StringComparison.Ordinal);
     }
 
+    [Theory, InlineData(null), InlineData(FormatLevel.Oldest - 1)]
+    public async Task A_cluster_of_an_old_release_is_left_to_its_own_command(int? level)
+    {
+        await using var server = await ScriptedServer.StartAsync();
+        var shard = new ShardDocument(1, "active", "raft", "n1", 1, ["n1"], [], [], 16384, [[0, 16383]], "1") { FormatLevel = level };
+        server.Status = new("n1", false, "00000000000000aa", [new("n1", $"{server.Address}", null, null, true)], [shard], 0);
+        var folder = Terminal.TempDir();
+        var refused = await Terminal.RunAsync(["backup", Path.Combine(folder, "b")], server.Env);
+        Assert.Equal(1, refused.Exit);
+        Assert.Contains("back it up with the flotilla of its own release", refused.Err, StringComparison.Ordinal);
+        Assert.Empty(Directory.GetFiles(folder));
+    }
+
     [Fact]
     public async Task An_interrupted_backup_leaves_no_half_file_nor_does_one_that_nobody_serves()
     {
@@ -182,7 +196,7 @@ public sealed class Backing_up
         server.Status = new StatusDocument(
             "n1", false, "00000000000000aa",
             [new NodeDocument("n1", $"{server.Address}", null, null, true)],
-            [new ShardDocument(1, "active", "raft", "n1", 1, ["n1"], [], [], 16384, [[0, 16383]], "1")], 0);
+            [new ShardDocument(1, "active", "raft", "n1", 1, ["n1"], [], [], 16384, [[0, 16383]], "1") { FormatLevel = FormatLevel.Newest }], 0);
         server.Script = static seen => seen.Target.StartsWith("/backup", StringComparison.Ordinal) ? new Twist.Hang(Apply: false) : null;
         var folder = Terminal.TempDir();
         var (file, clock) = (Path.Combine(folder, "b"), new ManualClock(Pauses.Skipped));
@@ -199,7 +213,7 @@ public sealed class Backing_up
         Assert.Empty(Directory.GetFiles(folder));
 
         server.Hanging = () => clock.Advance(TimeSpan.FromSeconds(10));
-        var unserved = await Terminal.RunAsync(["backup", file], env);
+        var unserved = await Terminal.RunAsync(["backup", file, "--ignore-transactions"], env);
         Assert.Equal(5, unserved.Exit);
         Assert.Contains("shard 1 could not be read: node n1: it was silent for 10s", unserved.Err, StringComparison.Ordinal);
         Assert.Empty(Directory.GetFiles(folder));

@@ -3,6 +3,7 @@ using System.Web;
 using Flotilla.Backup.Folders;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Contracts.Http;
+using Flotilla.Primitives;
 using Flotilla.Topology;
 using Flotilla.Wire.Backups;
 
@@ -18,6 +19,7 @@ public sealed class Chains : IAsyncLifetime
     private readonly Random _random = new(44);
     private ScriptedServer _server = null!;
     private Func<int, byte[]> _send = null!;
+    private ulong? _salt; // Of the present request, if it asks for fingerprints.
     private int _border = 8192; // The first slot of shard 2.
 
     private static CancellationToken Token => TestContext.Current.CancellationToken;
@@ -29,16 +31,16 @@ public sealed class Chains : IAsyncLifetime
     public async ValueTask InitializeAsync()
     {
         _server = await ScriptedServer.StartAsync();
-        var shard = new ShardDocument(1, "active", "raft", "n1", 1, ["n1"], [], [], 8192, [], "1");
+        var shard = new ShardDocument(1, "active", "raft", "n1", 1, ["n1"], [], [], 8192, [], "1") { FormatLevel = FormatLevel.Newest };
         NodeDocument[] nodes = [new("n1", _server.Address.ToString(), null, null, true)];
         _server.Status = new("n1", false, $"{Samples.ClusterId:x16}", nodes, [shard, shard with { Id = 2 }], 0);
         _server.Status = _server.Status with { LastBackup = LastBackupDocument.None with { Series = Series } };
         _server.BackupSnapshot = request =>
         {
-            var query = HttpUtility.ParseQueryString(request.Split('?')[1]);
+            var query = HttpUtility.ParseQueryString(request.Split('?').ElementAtOrDefault(1) ?? "");
             if (query["id"] is not { } id)
             {
-                return _send(int.Parse(query["shard"]!));
+                return AnswerAsSnapshot(request.Split('?')[0], query["shard"], query["salt"]);
             }
 
             var last = _server.Status.LastBackup!;
@@ -110,7 +112,7 @@ public sealed class Chains : IAsyncLifetime
         await BackUpAsync();
         Fill(2000);
         var breaks = 2;
-        _send = shard => breaks-- > 0 ? Send(shard)[..700_000] : Send(shard);
+        _send = shard => _salt is null && breaks-- > 0 ? Send(shard)[..700_000] : Send(shard);
         Assert.Equal(_records, (await Samples.ReadAsync(await BackUpAsync())).Records);
         Assert.InRange(new FileInfo(await BackUpAsync()).Length, 0, 2000);
 
@@ -334,13 +336,33 @@ public sealed class Chains : IAsyncLifetime
 
     private void Fill(int count) => Enumerable.Range(0, count).ToList().ForEach(i => _records[$"k{i}"] = (Noise(1024), 0));
 
+    private byte[] AnswerAsSnapshot(string method, string? shard, string? salt)
+    {
+        _salt = salt is null ? null : Convert.ToUInt64(salt, 16);
+        var shards = string.Join(',', _server.Status!.Shards.Select(static one => $$"""{"shard":{{one.Id}},"nodes":["n1"]}"""));
+        return (method, shard) switch
+        {
+            ("POST", null) => Samples.Bytes($$"""{"view":"1","shards":[{{shards}}]}"""),
+            ("POST", _) => [.. ValueRequest.Parse(_server.Requests.Last().Body)!.SelectMany(ValueWithLength)],
+            ("GET", not null) => _send(int.Parse(shard)),
+            _ => [],
+        };
+
+        byte[] ValueWithLength(ReadOnlyMemory<byte> key)
+        {
+            var value = Samples.Bytes(_records[System.Text.Encoding.UTF8.GetString(key.Span)].Value);
+            return [.. BitConverter.GetBytes(value.Length), .. value];
+        }
+    }
+
     private byte[] Send(int shard) => Send(shard, SlotSet.Where(slot => slot.Value < _border == (shard == 1)));
 
     private byte[] Send(int shard, SlotSet slots)
     {
         var puts = _records.Where(record => slots.Contains(Slot.Of(Samples.Bytes(record.Key))))
             .Select(static record => Samples.Put(record.Key, record.Value.Value, Math.Max(0, record.Value.ExpiresAtMs - 1000)));
-        return Samples.Sent(shard, Samples.ImageOf(1000, slots, [.. puts]));
+        using var fingerprints = _salt is { } salt ? new Fingerprints(salt) : null;
+        return Samples.Sent(shard, Samples.ImageOf(1000, slots, [.. puts]), fingerprints is null ? null : fingerprints.Of);
     }
 
     private async Task BackUpElsewhereAsync(int times)

@@ -112,7 +112,7 @@ public sealed class Changed_values : IAsyncLifetime
         using var writer = await BackupWriter.BeginAsync(upload, earlier.Head, hasIndex: true, earlier, Token);
         using var source = new ShardSource(new FlotillaClientOptions { Endpoints = [] }, http) { UsesFingerprints = true };
         var shard = new BackupShard(earlier.Head.ClusterId, 1);
-        return await source.TryFetchAsync(keeper, other, shard, view.GetProperty("view").GetString(), writer, Token);
+        return await source.TryFetchAsync(keeper, other, shard, view.GetProperty("view").GetString()!, writer, Token);
     }
 
     /// <summary>Counts the bytes of all answers, and changes those with values.</summary>

@@ -3,6 +3,7 @@ using System.Globalization;
 using Flotilla.Backup.Reading;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Contracts.Http;
+using Flotilla.Primitives;
 using Flotilla.Shards.Requests;
 using Flotilla.Simulation.WholeNodes;
 using Flotilla.Testing.Machines;
@@ -60,7 +61,7 @@ public sealed class Moving_slots
             };
         };
         var file = Path.Combine(Terminal.TempDir(), "b");
-        var backup = await Terminal.RunAsync(["backup", file], server.Env);
+        var backup = await Terminal.RunAsync(["backup", file, "--ignore-transactions"], server.Env);
         Assert.True(backup.Exit == 0, backup.Err);
         Assert.Contains("3 records of 2 shards", backup.Err, StringComparison.Ordinal);
         Assert.Equal([1, 2, 1], requested);
@@ -102,7 +103,7 @@ public sealed class Moving_slots
             shard,
             Samples.ImageOf(1000, shard == 1 ? Low.Except(SlotSet.Of([new Slot(5)])) : SlotSet.All.Except(Low)));
         var folder = Terminal.TempDir();
-        var backup = await Terminal.RunAsync(["backup", Path.Combine(folder, "b")], server.Env);
+        var backup = await Terminal.RunAsync(["backup", Path.Combine(folder, "b"), "--ignore-transactions"], server.Env);
         Assert.Equal(5, backup.Exit);
         Assert.Contains("1 slots kept moving while the shards were read", backup.Err, StringComparison.Ordinal);
         Assert.Empty(Directory.GetFiles(folder));
@@ -148,7 +149,7 @@ public sealed class Moving_slots
         [Shard(1, [0, 8191]), Shard(2, [8192, 16383])], 0);
 
     private static ShardDocument Shard(int number, int[] range) =>
-        new(number, "active", "raft", "n1", 1, ["n1"], [], [], range[1] - range[0] + 1, [range], "1");
+        new(number, "active", "raft", "n1", 1, ["n1"], [], [], range[1] - range[0] + 1, [range], "1") { FormatLevel = FormatLevel.Newest };
 
     private static async Task WriteAsync(WholeNode node, ConcurrentDictionary<string, int> acknowledged, CancellationToken stop)
     {

@@ -2,6 +2,7 @@ using System.Text;
 using System.Text.RegularExpressions;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Client;
+using Flotilla.Primitives;
 using Flotilla.Shards.Hosting;
 
 namespace Flotilla.Cli.Tests.Backups;
@@ -9,9 +10,6 @@ namespace Flotilla.Cli.Tests.Backups;
 /// <summary>Records at the limits of a real node come back whole, or are named before anything is written.</summary>
 public sealed class Restoring_extremes : IAsyncDisposable
 {
-    /// <summary>A format level at which nodes do not compress, so that values need exactly their own size.</summary>
-    private const int Uncompressed = Primitives.FormatLevel.CompressedRecords - 1;
-
     private const long Highest = long.MaxValue;
 
     private readonly string _file = Path.Combine(Terminal.TempDir(), "b");
@@ -87,19 +85,21 @@ public sealed class Restoring_extremes : IAsyncDisposable
         Assert.Equal(":1", await _redis.CallAsync("DBSIZE"));
     }
 
-    [Fact]
-    public async Task Missing_permissions_and_a_low_format_level_are_named_before_anything_is_written()
+    [Theory]
+    [InlineData(FormatLevel.Oldest, "other: this user lacks permission.*\n.*1 of 3 records")]
+    [InlineData(FormatLevel.Oldest - 1, "upgrade it first, or restore with the flotilla of its own release")]
+    public async Task Missing_permissions_and_a_low_format_level_are_named_before_anything_is_written(int level, string said)
     {
         await StartAsync();
         await DoAsync("MSET mine/a 1 other 1", "RPUSH mine/list a");
         await RunAsync(0, "backup", _file);
         await using var server = await ScriptedServer.StartAsync();
-        server.Config = new([], [new(1, "active", "raft", "n1", 1, ["n1"], [], [], 16384, [[0, 16383]], "1") { FormatLevel = 7 }])
+        server.Config = new([], [new(1, "active", "raft", "n1", 1, ["n1"], [], [], 16384, [[0, 16383]], "1") { FormatLevel = level }])
         {
             WritablePrefixes = ["mine/"],
         };
         var refused = await Terminal.RunAsync(["restore", _file], server.Env);
-        Assert.Matches("other: this user lacks permission.*\n.*mine/list: .*upgrade finish\n.*2 of 3 records", refused.Err);
+        Assert.Matches(said, refused.Err);
         Assert.All(server.Requests, static request => Assert.Equal("GET", request.Method));
     }
 
@@ -111,7 +111,7 @@ public sealed class Restoring_extremes : IAsyncDisposable
     public async Task A_backup_is_refused_for_its_size_only_if_no_majority_can_hold_it(string voters, int onDisk, int space, string said)
     {
         await StartAsync();
-        await DoAsync($"MSET mine/a {Text(10_000)} other {Text(10_000)}", $"RPUSH mine/list {Text(10_000)} {Text(10_000)}");
+        await DoAsync($"MSET mine/a {Noise(10_000, 1)} other {Noise(10_000, 2)}", $"RPUSH mine/list {Noise(10_000, 3)} {Noise(10_000, 4)}");
         await RunAsync(0, "backup", _file);
         using var client = new FlotillaClient(_cluster!.Options);
         var config = (await client.ConfigAsync(TestContext.Current.CancellationToken)).Document!;
@@ -120,7 +120,7 @@ public sealed class Restoring_extremes : IAsyncDisposable
 
         await using var server = await ScriptedServer.StartAsync();
         server.Raft = status with { Memory = new(0, 0) { Storage = new(onDisk, space, 0, 0, 0, 0) } };
-        var shard = config.Shards[0] with { Voters = voters.Split(' '), FormatLevel = Uncompressed };
+        var shard = config.Shards[0] with { Voters = voters.Split(' ') };
         server.Config = new([new("n1", server.Address.ToString(), null, null, true)], [shard])
         {
             WritablePrefixes = ["mine/"],
@@ -133,11 +133,11 @@ public sealed class Restoring_extremes : IAsyncDisposable
     [Theory, Slow]
     [InlineData(49, 10_000, 10_000, "--max-key of the nodes is 49")]
     [InlineData(50, 9999, 10_000, "--max-value of the nodes is 9999")]
-    [InlineData(50, 10_000, 9999, "n1 needs at least 10,000 bytes")]
+    [InlineData(50, 10_000, 7000, @"n1 needs at least [7-9],\d{3} bytes")]
     public async Task A_backup_of_strings_is_refused_for_each_limit_alone(int maxKeyBytes, int maxValueBytes, int space, string said)
     {
         await StartAsync();
-        await DoAsync($"SET {Text(50)} {Text(10_000)}", "SET passing 1 EX 600");
+        await DoAsync($"SET {Text(50)} {Noise(10_000, 1)}", "SET passing 1 EX 600");
         await RunAsync(0, "backup", _file);
         using var client = new FlotillaClient(_cluster!.Options);
         var config = (await client.ConfigAsync(TestContext.Current.CancellationToken)).Document!;
@@ -150,7 +150,7 @@ public sealed class Restoring_extremes : IAsyncDisposable
             MaxValueBytes = maxValueBytes,
             Memory = new(0, 0) { Storage = new(0, space, 0, 0, 0, 0) },
         };
-        var shard = config.Shards[0] with { Voters = ["n1"], FormatLevel = Uncompressed };
+        var shard = config.Shards[0] with { Voters = ["n1"] };
         server.Config = new([new("n1", server.Address.ToString(), null, null, true)], [shard]);
         var refused = await Terminal.RunAsync(["restore", _file], server.Env);
         Assert.Matches($"(?s){said}.*Nothing was written", refused.Err);
@@ -204,6 +204,14 @@ public sealed class Restoring_extremes : IAsyncDisposable
     }
 
     private static string Text(int length) => new('v', length);
+
+    // A value that compression shortens only by a quarter.
+    private static string Noise(int length, int seed)
+    {
+        var bytes = new byte[length * 3 / 4];
+        new Random(seed).NextBytes(bytes);
+        return Convert.ToBase64String(bytes);
+    }
 
     private async Task StartAsync(int maxKeyBytes = 4 << 10, int maxValueBytes = 1 << 20)
     {

@@ -62,10 +62,10 @@ internal static class Samples
         return machine.TakeImage(default);
     }
 
-    public static List<byte[]> Blocks(StateImage image)
+    public static List<byte[]> Blocks(StateImage image, RecordFingerprint? fingerprint = null)
     {
         var blocks = new List<byte[]>();
-        var writer = new ImageWriter(image);
+        var writer = new ImageWriter(image) { Fingerprint = fingerprint };
         var buffer = new ArrayBufferWriter<byte>(ImageWriter.MaxBlockBytes);
         while (writer.TryWrite(buffer))
         {
@@ -77,17 +77,18 @@ internal static class Samples
     }
 
     /// <summary>A shard's state in the form in which a node sends it.</summary>
-    public static byte[] Sent(int shard, StateImage image)
+    public static byte[] Sent(int shard, StateImage image, RecordFingerprint? fingerprint = null)
     {
         var to = new ArrayBufferWriter<byte>();
-        Send(new BackupFrameWriter(), to, shard, image);
+        Send(new BackupFrameWriter(), to, shard, image, fingerprint);
         return to.WrittenSpan.ToArray();
     }
 
-    private static int Send(BackupFrameWriter frames, ArrayBufferWriter<byte> to, int shard, StateImage image)
+    private static int Send(
+        BackupFrameWriter frames, ArrayBufferWriter<byte> to, int shard, StateImage image, RecordFingerprint? fingerprint = null)
     {
         frames.Write(to, BackupFrameKind.Shard, new BackupShard(ClusterId, shard).Encode());
-        var blocks = Blocks(image);
+        var blocks = Blocks(image, fingerprint);
         foreach (var block in blocks)
         {
             frames.Write(to, BackupFrameKind.Block, block);

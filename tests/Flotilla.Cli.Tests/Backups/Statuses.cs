@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Contracts.Http;
+using Flotilla.Primitives;
 using Flotilla.Shards.Requests;
 using Flotilla.Testing.Machines;
 using Flotilla.Topology;
@@ -15,7 +16,7 @@ public sealed class Statuses
     {
         await using var server = await ScriptedServer.StartAsync();
         var low = SlotSet.Where(static slot => slot.Value < 8192);
-        var shard = new ShardDocument(1, "active", "raft", "n1", 1, ["n1"], [], [], 8192, [], "1") { FormatLevel = 8 };
+        var shard = new ShardDocument(1, "active", "raft", "n1", 1, ["n1"], [], [], 8192, [], "1") { FormatLevel = FormatLevel.Newest };
         NodeDocument[] nodes = [new("n1", server.Address.ToString(), null, null, true)];
         server.Status = new("n1", false, $"{Samples.ClusterId:x16}", nodes, [shard, shard with { Id = 2 }], 0);
         var requested = new ConcurrentQueue<string>();

@@ -46,9 +46,10 @@ public sealed class One_endpoint
         using var source = new ShardSource(new FlotillaClientOptions { Endpoints = [server.Address], TimeProvider = clock });
         using var file = await Samples.BeginAsync(new PipeUpload(Stream.Null));
         var fetching = source.TryFetchAsync(
-            "n2", new HostPort("127.0.0.1", nowhere.Port), new(Samples.ClusterId, 1), null, file, TestContext.Current.CancellationToken);
+            "n2", new HostPort("127.0.0.1", nowhere.Port), new(Samples.ClusterId, 1), "none", file, TestContext.Current.CancellationToken);
         await clock.PassAsync(TimeSpan.FromSeconds(1));
-        Assert.Equal((null, 1, "/backup?shard=1&node=n2"), (await fetching, source.Records, Assert.Single(server.Requests).Target));
+        Assert.Equal((null, 1), (await fetching, source.Records));
+        Assert.Equal("/backup?shard=1&view=none&node=n2", Assert.Single(server.Requests).Target);
     }
 
     [Fact]

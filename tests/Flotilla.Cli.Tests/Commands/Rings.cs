@@ -9,7 +9,7 @@ public sealed class Rings
     [Fact]
     public async Task Ring_shows_the_share_of_each_shard()
     {
-        await using var server = await ClusterAsync(ring: null, formatLevel: 3);
+        await using var server = await ClusterAsync(ring: null);
         var result = await Terminal.RunAsync("ring", "--endpoint", server.Url);
         Assert.Equal(
             (
@@ -24,7 +24,7 @@ public sealed class Rings
     [Fact]
     public async Task An_upgrade_says_what_moves_and_changes_nothing_without_a_yes()
     {
-        await using var server = await ClusterAsync(ring: null, formatLevel: 3);
+        await using var server = await ClusterAsync(ring: null);
         var result = await Terminal.RunAsync(["ring", "upgrade", "--endpoint", server.Url], env: null, input: "no\n");
         Assert.Equal((1, ""), (result.Exit, result.Out));
         Assert.Contains(
@@ -38,7 +38,7 @@ public sealed class Rings
     [Fact]
     public async Task That_moves_go_on_is_said_once_so_that_another_may_pause_them()
     {
-        await using var server = await ClusterAsync(ring: null, formatLevel: 3);
+        await using var server = await ClusterAsync(ring: null);
         server.Changes.Enqueue(
             new ChangeDocument(null, false, [new(1, false, "3 slots are still to leave it, and 0 to come")]));
         server.Changes.Enqueue(new ChangeDocument(null, true, [new(1, true, "it has its slots")]));
@@ -50,28 +50,19 @@ public sealed class Rings
                 static request => System.Text.Encoding.UTF8.GetString(request.Body)));
     }
 
-    [Fact]
-    public async Task Before_an_upgrade_to_this_release_is_finished_the_ring_stays_as_it_is()
-    {
-        await using var server = await ClusterAsync(ring: null, formatLevel: null);
-        var result = await Terminal.RunAsync("ring", "upgrade", "--yes", "--endpoint", server.Url);
-        Assert.Equal(1, result.Exit);
-        Assert.Contains("flotilla upgrade finish", result.Err, StringComparison.Ordinal);
-    }
-
     [Theory]
     [InlineData("ring", "downgrade")]
     [InlineData("ring", "--pause")]
     public async Task What_makes_no_sense_is_refused(params string[] words) =>
         Assert.Equal(2, (await Terminal.RunAsync(words)).Exit);
 
-    private static async Task<ScriptedServer> ClusterAsync(int? ring, int? formatLevel)
+    private static async Task<ScriptedServer> ClusterAsync(int? ring)
     {
         var server = await ScriptedServer.StartAsync();
         ShardDocument Shard(int id, int first, int last) =>
             new(id, "active", "raft", "n1", 1, ["n1"], [], ["n1"], last - first + 1, [[first, last]], "1.1")
             {
-                FormatLevel = formatLevel,
+                FormatLevel = Primitives.FormatLevel.Newest,
                 Ring = ring,
             };
         server.Status = new StatusDocument(

@@ -256,7 +256,10 @@ public sealed class Statuses
         server.Raft = new RaftStatusDocument(
             "n1",
             [Replica(1, "leader", 7, 120, 100, 10), Replica(2, "follower", 3, 5, 5, 7)],
-            ["the disk of node n1 is nearly full"]);
+            ["the disk of node n1 is nearly full"])
+        {
+            Problems = [new(StatusProblem.Warning, "the disk of node n1 is nearly full")],
+        };
         return server;
     }
 

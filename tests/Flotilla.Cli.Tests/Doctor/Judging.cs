@@ -113,10 +113,8 @@ public sealed class Judging
         Finds("warning clocks", Status with { Nodes = [First, Second with { ClockAheadMs = 1001 }] });
         Finds("warning releases", Status with { Nodes = [First, Second with { Release = "1.7.0" }] });
         Finds("warning releases", Status with { Upgrade = new(7, 8, []) });
-        Finds("warning certificates", Status with { Problems = [new(StatusProblem.Warning, "node n1: its certificate expires")] });
         Finds("warning certificates", Status with { Problems = [new(StatusProblem.Warning, "any") { Kind = StatusKinds.Certificate }] });
         Finds("warning load", Status with { Problems = [new(StatusProblem.Warning, "a certificate") { Kind = StatusKinds.Overloaded }] });
-        Finds("warning load", Status with { Problems = [new(StatusProblem.Warning, "node n1 is overloaded", "./flotilla hot-keys")] });
         Finds("warning backup", Status with { LastBackup = LastBackupDocument.None });
         Finds("warning backup", Status with { LastBackup = new(1, 3_600_001, 1) });
         Finds("warning backup", Status with { LastBackup = new(1, -60_000, 1) });

@@ -94,17 +94,6 @@ public sealed class Loading
     }
 
     [Fact, Slow]
-    public async Task A_node_that_knows_no_batches_is_loaded_record_by_record()
-    {
-        await using var server = await NodeProxy.StartAsync();
-        server.HasBatches = false;
-
-        // More records than one batch holds.
-        var result = await LoadAsync(server, Write("old.tsv", Lines(600)), "--clients", "1");
-        Assert.Equal((0, 600, 600), (result.Exit, server.Count, server.Applied.Count));
-    }
-
-    [Fact, Slow]
     public async Task An_interrupted_load_goes_on_where_everything_before_is_acknowledged()
     {
         await using var server = await NodeProxy.StartAsync();

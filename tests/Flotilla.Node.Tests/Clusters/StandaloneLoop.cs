@@ -1,16 +1,16 @@
 using Flotilla.Machines.Sockets;
 using Flotilla.Node.Replicas.Disk;
 using Flotilla.Node.Replicas.Loops;
+using Flotilla.Node.Replicas.Pacing;
 using Flotilla.Node.Replicas.Records;
 using Flotilla.Node.Replicas.Streams;
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards;
 using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Requests;
 using Flotilla.Storage;
-using Flotilla.Storage.Checkpoints;
 using Flotilla.Storage.Records;
-using Flotilla.Storage.Snapshots;
 using Flotilla.Testing;
 using Flotilla.Testing.Records;
 using Flotilla.Topology;
@@ -23,7 +23,6 @@ internal sealed class StandaloneLoop : IDisposable
 {
     private readonly Wal _wal;
     private readonly WalWriter _writer;
-    private readonly SnapshotWorker _snapshots;
     private readonly OutgoingStreams _outgoing;
     private readonly IncomingStreams _incoming;
     private readonly LocalRecords _records;
@@ -36,21 +35,16 @@ internal sealed class StandaloneLoop : IDisposable
     {
         _wal = Wal.Open(new SimulatedDisk(), new WalOptions { SegmentBytes = 1 << 20 });
         _writer = new WalWriter(
-            _wal, _node.Fail, static () => true, new LogUpkeep(1 << 20, 0, static () => 0, static () => long.MaxValue));
+            _wal, _node.Fail, static () => true, new LogUpkeep(1 << 20, 0, static () => long.MaxValue));
         var disk = new DiskMonitor(voters[0], static () => long.MaxValue, 0, NullLogger.Instance);
         _records = new(new RecordStores(new SimulatedRecordDisk(new SimulatedDisk())), disk, new(NullLogger.Instance), _node.Fail);
-        var files = new SimulatedDisk();
-        _snapshots = new SnapshotWorker(
-            SnapshotStore.Open(files), CheckpointStore.Open(files), _writer.EndCheckpoint, _node.Fail, NullLogger.Instance)
-        {
-            Records = _records,
-        };
-        _outgoing = new OutgoingStreams(_records, _snapshots.Throttle, NullLogger.Instance);
-        _incoming = new IncomingStreams(_records, _snapshots.Throttle, NullLogger.Instance);
+        var throttle = new BulkThrottle();
+        _outgoing = new OutgoingStreams(_records, throttle, NullLogger.Instance);
+        _incoming = new IncomingStreams(_records, throttle, NullLogger.Instance);
         var loopLag = new LoopLagMonitor(voters[0], NullLogger.Instance);
         Loop = new ShardLoop(
             _loops.Next(), LoopLimits.Default,
-            new LoopServices(_writer, _snapshots, _outgoing, _incoming, _records, new HeardPulses(), loopLag, _snapshots.Throttle, _node),
+            new LoopServices(_writer, _outgoing, _incoming, _records, new HeardPulses(), loopLag, throttle, _node),
             new QuietShards(voters[0], new RaftOptions(), 0, new HeardPulses(), static (_, _) => { }));
         _voters = voters;
         Hosted = Make(new GroupId(1));
@@ -74,7 +68,11 @@ internal sealed class StandaloneLoop : IDisposable
     public HostedReplica Make(GroupId group)
     {
         var shard = new ShardGenesis(
-            new ShardId(1), group, _voters, [.. Enumerable.Range(0, Slot.Count).Select(s => new Slot((ushort)s))]);
+            new ShardId(1), group, _voters, [.. Enumerable.Range(0, Slot.Count).Select(s => new Slot((ushort)s))])
+        {
+            Ring = Ring.Newest,
+            Level = FormatLevel.Newest,
+        };
         return new HostedReplica(
             Loop, shard, _voters[0],
             new Replica(
@@ -117,7 +115,6 @@ internal sealed class StandaloneLoop : IDisposable
     private async Task StopAsync()
     {
         await Loop.StopAsync();
-        await _snapshots.DisposeAsync();
         await _outgoing.DisposeAsync();
         await _incoming.DisposeAsync();
         await _records.DisposeAsync();

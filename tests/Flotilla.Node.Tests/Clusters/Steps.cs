@@ -1,3 +1,4 @@
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Requests;
 using Flotilla.Topology;
@@ -12,8 +13,11 @@ internal static class Steps
     /// <summary>A read of the node's own replica.</summary>
     public static readonly CallOptions OwnReplica = new(Forward: false, Stale: true, 0);
 
+    /// <summary>The release from which a rolling upgrade starts.</summary>
+    public static readonly Release PreviousRelease = new(Release.NameOfPrevious, FormatLevel.First, FormatLevel.Oldest);
+
     /// <summary>Flags with which a first node begins as in release 1.9.0: at once, and with a cluster id that follows from them.</summary>
-    public static NodeOptions WithoutBootstrapId(NodeOptions options) => options with { Level = Primitives.FormatLevel.BootstrapIds - 1 };
+    public static NodeOptions WithoutBootstrapId(NodeOptions options) => options with { Level = FormatLevel.Oldest - 1 };
 
     /// <summary>The running nodes.</summary>
     public static WholeNode[] Nodes(this SimulatedCluster cluster) => [.. cluster.Running.Select(node => cluster[node])];

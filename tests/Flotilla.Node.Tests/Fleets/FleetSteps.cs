@@ -19,7 +19,7 @@ internal static class FleetSteps
     {
         var cluster = await SimulatedCluster.StartAsync(zones.Length, shards, replicas, options =>
             In(zones[int.Parse(options.NodeId.Value[1..]) - 1], change?.Invoke(options) ?? options));
-        await cluster.AllSeeAsync(3, static status => status.Shards.All(shard => shard.Level >= FormatLevel.Placement), "it has its level");
+        await cluster.AllSeeAsync(3, static status => status.Shards.All(shard => shard.Level >= FormatLevel.Oldest), "it has its level");
         return cluster;
     }
 

@@ -197,18 +197,25 @@ public sealed class BroadcastTests
         Assert.Equal((true, "", "a"), (world[3].IsClosed, world[3].Seen, world[2].Seen));
     }
 
-    [Theory]
+    [SimulatedTheory(Seeds = "1")]
     [InlineData(true)]
     [InlineData(false)]
     public async Task The_first_publisher_after_a_start_waits_a_while_for_the_other_nodes(bool connects)
     {
-        var (starting, other, timeout) = (new Member(1, Release.Own), new Member(2, EarlierRelease), new TaskCompletionSource());
+        var (starting, other, timeout) = (new Member(1), new Member(2), new TaskCompletionSource());
         starting.Broadcast.Expect([other.Hello.Node], timeout.Task);
         var published = starting.PublishAsync("a");
         Assert.False(published.IsCompleted);
         (connects ? () => Connect(starting, other) : (Action)timeout.SetResult)();
-        await published;
-        Assert.Equal(connects ? 2 : 0, starting.Links.Sum(static link => link.Carry()));
+        await Claim.PassAsync(0.001);
+        while (starting.Links.Concat(other.Links).Sum(static link => link.Carry()) > 0)
+        {
+            other.Broadcast.Deliver(NodeClock.Now);
+            starting.Broadcast.Deliver(NodeClock.Now);
+        }
+
+        await Claim.WithinAsync(0.001, () => published.IsCompleted, "the message is published");
+        Assert.Equal(connects ? 2 : 1, Assert.Single(await published));
     }
 
     [Fact]
@@ -218,23 +225,6 @@ public sealed class BroadcastTests
         var published = world[1].PublishAsync("a");
         await world[1].Broadcast.DisposeAsync();
         Assert.Equal(1, Assert.Single(await published));
-    }
-
-    [Fact]
-    public async Task An_earlier_release_gets_only_what_it_can_read_and_is_not_waited_for()
-    {
-        var world = new BroadcastWorld(3, EarlierRelease);
-        var link = world[1].LinkTo(world[3]);
-        link.IsSlow = true;
-        var (published, requested) = (world[1].PublishAsync("a"), world[1].Broadcast.RequestAsync(new byte[1]).AsTask());
-        world.Settle();
-        Assert.Equal(2, Assert.Single(await published));
-        Assert.Single(await requested);
-
-        link.IsSlow = false;
-        world.Settle();
-        Assert.Equal([PublicationKind.Count, PublicationKind.Message], link.Kinds);
-        Assert.Equal("a", world[3].Seen);
     }
 
     [Fact]
@@ -296,7 +286,7 @@ public sealed class BroadcastTests
     [InlineData(PublicationKind.Held, 0)]
     public void What_a_node_misses_before_it_serves_is_reported_with_its_age_when_it_does(PublicationKind kind, ulong quietMs)
     {
-        var (starting, other) = (new Member(1, Release.Own, serves: false), new Member(2, Release.Own));
+        var (starting, other) = (new Member(1, serves: false), new Member(2));
         var began = NodeClock.Now;
         Connect(starting, other);
         starting.Broadcast.Receive(starting.LinkTo(other), new Publication(1, kind) { QuietMs = quietMs });

@@ -1,6 +1,5 @@
 using System.Text;
 using Flotilla.Node.Network;
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Wire.Peers;
 
@@ -9,11 +8,9 @@ namespace Flotilla.Node.Tests.Parts;
 /// <summary>Nodes that publish, each with one subscriber. Nothing moves between them and no time passes unless the test says so.</summary>
 internal sealed class BroadcastWorld
 {
-    public static readonly Release EarlierRelease = new("1.7.0", FormatLevel.First, FormatLevel.RedisCommands);
-
-    public BroadcastWorld(int count, Release? ofLast = null)
+    public BroadcastWorld(int count)
     {
-        Nodes = [.. Enumerable.Range(1, count).Select(i => new Member(i, i == count && ofLast is not null ? ofLast : Release.Own))];
+        Nodes = [.. Enumerable.Range(1, count).Select(static i => new Member(i))];
         foreach (var (one, other) in Nodes.SelectMany((one, i) => Nodes.Skip(i + 1).Select(other => (one, other))))
         {
             Connect(one, other);
@@ -78,12 +75,9 @@ internal sealed class BroadcastWorld
         private string _channel = "news";
         private string? _seenAtEnd;
 
-        public Member(int number, Release release, bool serves = true)
+        public Member(int number, bool serves = true)
         {
-            Hello = new Hello(PeerFrame.ProtocolVersion, new NodeId($"n{number}"), new Incarnation(5), 1, 9, null, null, IsRouter: false)
-            {
-                Release = release,
-            };
+            Hello = new Hello(PeerFrame.ProtocolVersion, new NodeId($"n{number}"), new Incarnation(5), 1, 9, null, null, IsRouter: false);
             Broadcast = new PubSubBroadcast(() => Links);
             if (serves)
             {

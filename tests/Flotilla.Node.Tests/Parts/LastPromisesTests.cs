@@ -37,7 +37,6 @@ public sealed class LastPromisesTests : IDisposable
         var records = directory.OpenRecords();
         var state = new NodeState(
             flags.Compute(), flags, [], HasEntered: false, directory.Incarnation, directory.BootNumber, wal,
-            directory.OpenSnapshots(wal, records),
             directory.OpenCheckpoints(wal), static () => long.MaxValue, directory.Topology, [], directory.Host, [], directory.Retire)
         {
             Records = records,

@@ -41,31 +41,18 @@ public sealed class LogUpkeepTests
     }
 
     [Fact]
-    public void Much_data_in_few_groups_costs_the_disk_four_times_what_the_log_does_at_most()
-    {
-        const long data = 12L << 30;
-        var log = new Log(groups: 3, idle: 0, data);
-        var target = log.Upkeep.TargetBytes(3);
-        Assert.Equal(data / 2, target);
-        log.Write(10 * target);
-        // The last snapshot of a round may end a quarter of its size later.
-        Assert.InRange(log.Longest, target / 2, target + Segment + (data / 3 / 4));
-        Assert.InRange(log.Snapshots.Count * (data / 3), 10 * target, 4 * 10 * target);
-    }
-
-    [Fact]
     public void On_a_small_disk_the_log_leaves_most_of_the_space_free()
     {
-        long TargetWith(long free) => new LogUpkeep(Segment, Share, static () => 100L << 30, () => free).TargetBytes(300);
-        Assert.Equal(50L << 30, TargetWith(1000L << 30));
-        Assert.Equal(10L << 30, TargetWith(20L << 30));
+        long TargetWith(long free) => new LogUpkeep(Segment, Share, () => free).TargetBytes(300);
+        Assert.Equal((8 * Segment) + (300 * Share), TargetWith(1000L << 30));
+        Assert.Equal(9 * Segment, TargetWith(18 * Segment));
         Assert.Equal(8 * Segment, TargetWith(Segment));
     }
 
     [Fact]
     public void Nothing_is_asked_for_while_the_log_is_short()
     {
-        var upkeep = new LogUpkeep(Segment, Share, static () => 0, static () => long.MaxValue);
+        var upkeep = new LogUpkeep(Segment, Share, static () => long.MaxValue);
         Assert.False(upkeep.IsDue((upkeep.TargetBytes(3) / 2) - 1, 1 << 30, 3));
         Assert.True(upkeep.IsDue((upkeep.TargetBytes(3) / 2) + 1, 1 << 30, 3));
     }
@@ -73,7 +60,7 @@ public sealed class LogUpkeepTests
     [Fact]
     public void Entries_that_fit_into_no_snapshot_are_written_again_once_they_were_refused_twice()
     {
-        var upkeep = new LogUpkeep(Segment, Share, static () => 0, static () => long.MaxValue);
+        var upkeep = new LogUpkeep(Segment, Share, static () => long.MaxValue);
         SegmentPin[] pins = [new(new GroupId(1), new LogIndex(9), 7, Bytes: 20 << 20, Segment: 4)];
         var now = new Instant(1_000_000);
         foreach (var expected in new[] { Relief.Release, Relief.Release, Relief.Rewrite })
@@ -88,7 +75,7 @@ public sealed class LogUpkeepTests
     [Fact]
     public void A_small_group_that_keeps_writing_is_asked_to_release_at_once_and_does_not_hold_up_the_log()
     {
-        var upkeep = new LogUpkeep(Segment, Share, static () => 0, static () => long.MaxValue);
+        var upkeep = new LogUpkeep(Segment, Share, static () => long.MaxValue);
         SegmentPin[] pins = [new(new GroupId(1), new LogIndex(9), 7, Bytes: 1000, Segment: 4)];
         var now = new Instant(1_000_000);
         Assert.Equal(Relief.Rewrite, upkeep.Next(pins, 0, 0, isWriting: false, now)?.How);
@@ -99,7 +86,7 @@ public sealed class LogUpkeepTests
     [Fact]
     public void Register_records_are_never_written_again_and_one_group_at_a_time_is_asked_to_release()
     {
-        var upkeep = new LogUpkeep(Segment, Share, static () => 0, static () => long.MaxValue);
+        var upkeep = new LogUpkeep(Segment, Share, static () => long.MaxValue);
         SegmentPin[] pins = [
             new(new GroupId(1), default, 7, Registers: 3, Segment: 4),
             new(new GroupId(2), new LogIndex(9), 7, Bytes: 20 << 20, Segment: 4)];
@@ -113,19 +100,18 @@ public sealed class LogUpkeepTests
         next is { } chosen ? (chosen.Pin.Group, chosen.How) : null;
 
     /// <summary>
-    /// All but the first <paramref name="idle"/> groups write at the same rate. A snapshot takes as long as writing 1 MiB of log and a
-    /// quarter of its own bytes.
+    /// All but the first <paramref name="idle"/> groups write at the same rate. A snapshot takes as long as writing 1 MiB of log.
     /// </summary>
-    private sealed class Log(int groups, int idle, long data = 0)
+    private sealed class Log(int groups, int idle)
     {
         private const long Step = 64 << 10;
-        private readonly long _snapshotTakes = (1 << 20) + (data / groups / 4);
+        private const long SnapshotTakes = 1 << 20;
         private readonly long[] _first = new long[groups]; // Where the entries of each group begin.
         private readonly long[] _snapshot = new long[groups];
         private long _end;
         private (int Group, long EndsAt)? _writing;
 
-        public LogUpkeep Upkeep { get; } = new(Segment, Share, () => data, static () => long.MaxValue);
+        public LogUpkeep Upkeep { get; } = new(Segment, Share, static () => long.MaxValue);
 
         public long Longest { get; private set; }
 
@@ -142,7 +128,7 @@ public sealed class LogUpkeepTests
                 Longest = Math.Max(Longest, length);
                 if (_writing is { } file && _end >= file.EndsAt)
                 {
-                    _snapshot[file.Group] = file.EndsAt - _snapshotTakes;
+                    _snapshot[file.Group] = file.EndsAt - SnapshotTakes;
                     _writing = null;
                     LetGo(file.Group, oldest);
                 }
@@ -171,7 +157,7 @@ public sealed class LogUpkeepTests
             {
                 Assert.Null(_writing);
                 Snapshots.Add(_end);
-                _writing = (group, _end + _snapshotTakes);
+                _writing = (group, _end + SnapshotTakes);
             }
         }
 

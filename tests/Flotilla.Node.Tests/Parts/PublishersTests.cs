@@ -146,16 +146,12 @@ public sealed class PublishersTests
     }
 
     [Fact]
-    public void Routers_and_earlier_releases_publish_nothing()
+    public void Routers_publish_nothing()
     {
-        foreach (var other in new[] { N2 with { IsRouter = true }, N2 with { Release = Release.BeforeLevels } })
-        {
-            Assert.Null(_publishers.Up(other));
-            _publishers.Down(other, Start);
-            Assert.Null(_publishers.FindAbsent(Start.PlusMs(60_000)));
-        }
-
-        Assert.Null(_publishers.Up(N2)); // The node was upgraded.
+        var router = N2 with { IsRouter = true };
+        Assert.Null(_publishers.Up(router));
+        _publishers.Down(router, Start);
+        Assert.Null(_publishers.FindAbsent(Start.PlusMs(60_000)));
     }
 
     private static Hello Process(string node, ulong process, ulong boot = 1) =>

@@ -283,7 +283,7 @@ public sealed class WatchOrderTests
         var over = positions.Where(static p => p.At == EventPosition.Over).Select(static p => p.Shard).ToArray();
         var unfinished = shards.Cluster.Table.Shards.Where(route => !over.Contains(route.Shard))
             .Select(route => ShardPosition.In(route, positions.FirstOrDefault(p => p.Shard == route.Shard).At));
-        var start = new WatchPosition(7, cursorNamesGroups: false, [.. unfinished, .. over.Select(ShardPosition.Over)]);
+        var start = new WatchPosition(7, [.. unfinished, .. over.Select(ShardPosition.Over)]);
 
         var withoutShards = new ClusterState(new NodeId("n1"), static _ => true);
         var neverStarts = new WatchStarts(withoutShards, shards, TimeSpan.FromHours(1));

@@ -1,5 +1,4 @@
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Primitives;
 using Flotilla.Topology;
 using static Flotilla.Node.Tests.Redis.OneRedisTests;
 
@@ -57,16 +56,6 @@ public sealed class UseTests
         var left = await client.CallWordsAsync("KEYS cache/hot*");
         var kept = cases.Where((_, i) => keys.Skip(i * KeysPerCase).Take(KeysPerCase).All(left.Contains));
         Assert.Equal(isNoTouch ? Touches : [.. Touches, .. Reads], kept, StringComparer.Ordinal);
-    }
-
-    [SimulatedFact(Seeds = "1")]
-    public async Task Before_the_upgrade_is_finished_the_commands_of_a_client_with_NO_TOUCH_still_run()
-    {
-        var cluster = await SimulatedCluster.StartAsync(3, shards: 1, change: static o => o with { Level = FormatLevel.NoTouch - 1 });
-        using var client = await cluster.RedisToAsync(0);
-        Assert.Equal(
-            "+OK :1 +OK +QUEUED *[$1] $1",
-            await CallAsync(client, "CLIENT NO-TOUCH on", "INCR k", "MULTI", "GET k", "EXEC", "EVAL return(redis.call('get','k')) 1 k"));
     }
 
     private static string RoleOf(SimulatedCluster cluster, int node)

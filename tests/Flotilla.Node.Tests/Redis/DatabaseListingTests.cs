@@ -55,17 +55,6 @@ public sealed class DatabaseListingTests
     }
 
     [SimulatedFact(Seeds = "1")]
-    public async Task Records_with_a_prefix_belong_to_database_0_until_the_upgrade_is_finished_and_stay_afterwards()
-    {
-        var cluster = await StartAsync(1, static options => options with { Ring = Ring.First });
-        using var client = await cluster.RedisToAsync(0);
-        Assert.Equal(":7", await CallAsync(client, "DBSIZE"));
-        Assert.Matches("^.OK( -ERR .*upgrade finish.*){2}", await CallAsync(client, "SELECT 1, DBSIZE, FLUSHDB"));
-        await cluster[0].Changes.FinishUpgradeAsync(MembershipSteps.ChangeTimeout).IsDoneAsync();
-        Assert.Equal(":2 $v +OK :3", await CallAsync(client, "DBSIZE, GET c, SELECT 0, DBSIZE"));
-    }
-
-    [SimulatedFact(Seeds = "1")]
     public async Task Nodes_with_and_without_a_replica_know_the_sizes_after_a_restart()
     {
         var cluster = await StartAsync(2);

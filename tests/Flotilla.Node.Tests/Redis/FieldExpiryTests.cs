@@ -2,6 +2,8 @@ using System.Net;
 using Flotilla.Node.Tests.Clusters;
 using Flotilla.Node.Tests.Quotas;
 using Flotilla.Primitives;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
 using Flotilla.Testing;
 using Flotilla.Topology.Descriptors;
 using static Flotilla.Node.Tests.Redis.OneRedisTests;
@@ -27,6 +29,18 @@ public sealed class FieldExpiryTests
         }
 
         Assert.Equal(":0", await client.CallAsync("EXISTS", "h"));
+    }
+
+    // The Redis port refuses the command early, but only if it knows the shard's level. So the shard must refuse it too.
+    [SimulatedFact(Seeds = "1")]
+    public async Task Before_the_upgrade_is_finished_a_shard_refuses_them_in_a_transaction_over_several_shards()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 3, change: static o => o with { Level = FormatLevel.FieldExpiry - 1 });
+        ReadOnlyMemory<byte>[][] commands =
+            [.. "abc".Select(static key => $"HPERSIST {key} FIELDS 1 f".Split(' ').Select(GatewayText.Bytes).ToArray())];
+        var transaction = RedisBatch.Of(commands, [], new BatchHead(BatchForm.Transaction, default));
+        var answer = await cluster[0].Gateway.ExecuteAsync(transaction, default);
+        Assert.Equal(ResultCode.NeedsUpgrade, answer.Result.Code);
     }
 
     [SimulatedFact]

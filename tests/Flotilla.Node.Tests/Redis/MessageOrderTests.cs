@@ -1,6 +1,5 @@
 using System.Text;
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Primitives;
 using Flotilla.Redis;
 using Flotilla.Testing;
 using Flotilla.Topology;
@@ -149,20 +148,6 @@ public sealed class MessageOrderTests
     }
 
     [SimulatedFact(Seeds = "1")]
-    public async Task Each_message_arrives_once_while_an_upgrade_is_finished()
-    {
-        var cluster = await SimulatedCluster.StartAsync(3, change: static one => one with { Level = FormatLevel.ScriptGuards });
-        using var listener = await ListenAsync(cluster, 0);
-        var writer = RepeatAsync(cluster, 1, 200, static round => round % 2 == 0
-            ? [Count]
-            : ["MULTI", "INCR n", $"PUBLISH news {round + 1}", "EXEC"]);
-        Assert.Equal("*[$message $news $1]", await listener.ReadAsync());
-        _ = await cluster[0].Changes.FinishUpgradeAsync(Timeout);
-        await writer;
-        Assert.Equal(Numbers(200), $"1 {await HeardAsync(listener)}");
-    }
-
-    [SimulatedFact(Seeds = "1")]
     public async Task A_node_that_replays_its_log_publishes_nothing_again()
     {
         var cluster = await SimulatedCluster.StartAsync(1, shards: 1, replicas: 1);
@@ -239,10 +224,10 @@ public sealed class MessageOrderTests
     }
 
     // The values and the messages together are 0.1 MB below the limit of 15 MiB.
-    [SimulatedTheory(Seeds = "1"), InlineData(FormatLevel.ScriptGuards), InlineData(FormatLevel.LoggedMessages)]
-    public async Task A_script_near_the_size_limit_can_publish_as_many_messages_as_at_earlier_levels(int level)
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_script_near_the_size_limit_can_publish_many_messages()
     {
-        var cluster = await SimulatedCluster.StartAsync(1, shards: 1, replicas: 1, change: one => one with { Level = level });
+        var cluster = await SimulatedCluster.StartAsync(1, shards: 1, replicas: 1);
         using var client = await cluster.RedisToAsync(0);
         const string Script = WriteMegabytes + " for i=1,10000 do redis.call('publish','other',string.rep('x',155)) end return 1";
         Assert.Equal(":1", await client.CallAsync("EVAL", Script, "1", "a", "14"));

@@ -1,5 +1,4 @@
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Primitives;
 using Flotilla.Redis;
 using Flotilla.Testing;
 using static Flotilla.Node.Tests.Redis.OneRedisTests;
@@ -116,15 +115,6 @@ public sealed class NotificationTests
             _ = await CallAsync(client, WithKey(command));
             Assert.Equal(WithKey(events), await HeardAsync(listener));
         }
-    }
-
-    [SimulatedFact(Seeds = "1")]
-    public async Task Both_wait_for_the_end_of_an_upgrade()
-    {
-        var cluster = await SimulatedCluster.StartAsync(1, change: static one => one with { Level = FormatLevel.Collections });
-        using var client = await cluster.RedisToAsync(0);
-        Assert.Contains("upgrade finish", await client.CallAsync($"{Set} EA".Split(' ')), StringComparison.Ordinal);
-        Assert.Contains("upgrade finish", await client.CallAsync("SPUBLISH", "news", "x"), StringComparison.Ordinal);
     }
 
     [SimulatedFact(Seeds = "1")]

@@ -1,7 +1,6 @@
 using System.Net.Sockets;
 using Flotilla.Contracts;
 using Flotilla.Node.Tests.Clusters;
-using Flotilla.Primitives;
 using Flotilla.Redis;
 using Flotilla.Testing;
 
@@ -26,24 +25,6 @@ public sealed class SentinelTests
         await cluster[1].StartAsync();
         await Claim.WithinAsync(1.5, async () => await MasterAsync(requesting) == AddressOf(cluster[1]), "it is named again");
         Assert.Contains($"flotilla {AddressOf(cluster[2])} {AddressOf(cluster[1])}", await listening.ReadAsync(), StringComparison.Ordinal);
-    }
-
-    [SimulatedFact(Seeds = "1")]
-    public async Task An_upgraded_cluster_lists_its_Sentinels_once_the_upgrade_is_finished()
-    {
-        var cluster = await StartAsync(static options => options with { Level = FormatLevel.SentinelLists - 1 });
-        await cluster.InTurnAsync(static async node =>
-        {
-            await node.StopAsync();
-            node.Options = node.Options with { Level = FormatLevel.Newest };
-            await node.StartAsync();
-        });
-        await Claim.PassAsync(2);
-        using var first = await OpenAsync(cluster[0]);
-        Assert.Empty(await ValuesAsync(first, "sentinels", "ip"));
-
-        await cluster[0].Changes.FinishUpgradeAsync(MembershipSteps.ChangeTimeout).IsDoneAsync();
-        await Claim.WithinAsync(0.2, async () => (await ValuesAsync(first, "sentinels", "ip")).Length == 2, "it lists the other two");
     }
 
     [SimulatedFact]

@@ -38,7 +38,7 @@ public sealed class ConfigurationTests
     [Fact]
     public void Marks_are_stored_from_their_level_on_and_end_with_the_last_member_of_a_side()
     {
-        var marked = Configuration.Genesis([A, B, C], FormatLevel.Checksums).Marking(static id => id != A);
+        var marked = Configuration.Genesis([A, B, C], ReplayRule.Checksums).Marking(static id => id != A);
         var bytes = ConfigurationCodec.Encode(marked);
         Assert.Equal(marked, ConfigurationCodec.Decode(bytes));
         bytes[1]--;
@@ -137,12 +137,9 @@ public sealed class ConfigurationTests
     }
 
     [Fact]
-    public void A_recovery_names_the_last_certain_entry_from_its_level_on()
+    public void A_recovery_names_the_last_certain_entry()
     {
-        var three = Configuration.Genesis([A, B, C], FormatLevel.Recovery - 1);
-        Assert.Null(three.Recovering(A, new LogIndex(9)).Confirmed);
-
-        var recovery = three.AtLevel(FormatLevel.Recovery).Recovering(A, new LogIndex(9));
+        var recovery = Configuration.Genesis([A, B, C], FormatLevel.Newest).Recovering(A, new LogIndex(9));
         var bytes = ConfigurationCodec.Encode(recovery);
         Assert.Equal((recovery, new LogIndex(9)), (ConfigurationCodec.Decode(bytes), ConfigurationCodec.Decode(bytes)!.Confirmed));
         Assert.All(Enumerable.Range(0, bytes.Length), length => Assert.Null(ConfigurationCodec.Decode(bytes.AsSpan(0, length))));

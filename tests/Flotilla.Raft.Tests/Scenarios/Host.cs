@@ -100,7 +100,9 @@ internal sealed class Host(NodeId id, IReadOnlyList<NodeId> voters, ScenarioWorl
             Promises = _promises,
             AcceptsRollback = AcceptsRollback,
         };
-        Raft = new Raft(Id, Incarnation, voters, Options, recovery, seed, Now);
+        // A restarted replica does not vote while a lease of its last run might hold. Only the stories of leases show that wait.
+        var startedAt = world.HasLeases || (Boot == 0 && Disk.Count == 0) ? Now : Now.PlusMs(-Raft.GrantMs);
+        Raft = new Raft(Id, Incarnation, voters, Options, recovery, seed, startedAt);
         Boot++;
         Raft.Pulse = HasNodeHeartbeats ? new Pulse(Incarnation, Boot, 0) : default;
     }
@@ -120,7 +122,7 @@ internal sealed class Host(NodeId id, IReadOnlyList<NodeId> voters, ScenarioWorl
     public void TakeCheckpoint()
     {
         RememberState();
-        Snapshot = new SnapshotMeta(AppliedIndex, Raft!.Log.TermAt(AppliedIndex)!.Value, Id: 0, Bytes: 0) { IsCheckpoint = true };
+        Snapshot = new SnapshotMeta(AppliedIndex, Raft!.Log.TermAt(AppliedIndex)!.Value);
         Raft.CheckpointTaken(AppliedIndex, Now);
     }
 
@@ -285,7 +287,7 @@ internal sealed class Host(NodeId id, IReadOnlyList<NodeId> voters, ScenarioWorl
         Raft!.StreamReceiver.Stored(chunk.Stream, storedBytes);
         if (storedBytes == snapshot.Bytes && Raft.StreamReceiver.TryBeginInstall(chunk.Stream))
         {
-            Snapshot = new SnapshotMeta(snapshot.Index, snapshot.Term, Id: 0, Bytes: 0) { IsCheckpoint = true };
+            Snapshot = new SnapshotMeta(snapshot.Index, snapshot.Term);
             Load(snapshot);
             world.Say($"{Id} installs snapshot {snapshot}");
             Raft.SnapshotInstalled(snapshot, world.ConfigurationOf(snapshot), Now);

@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Text;
+using Flotilla.Primitives;
 using Flotilla.Raft.Identity;
 using Flotilla.Raft.Membership;
 using Flotilla.Raft.Quiet;
@@ -20,12 +21,16 @@ internal sealed class ScenarioWorld : StoryWorld
     private readonly HashSet<Incarnation> _shutOut = [];
     private long _wallMs;
     private readonly Dictionary<LogIndex, (string[] Applied, Configuration Configuration)> _states = [];
-    private RaftOptions _options = new() { ListenMs = 0 }; // By default a started node votes without asking the others first.
+    // By default a started node votes without asking the others first.
+    private RaftOptions _options = new() { ListenMs = 0, FirstLevel = FormatLevel.Newest };
     private ulong _seed = 1;
     private ulong _incarnations = 100;
     private bool _nodeHeartbeats;
 
     public override string Folder { get; } = Story.FolderOf();
+
+    /// <summary>Whether the story is about leases.</summary>
+    public bool HasLeases { get; private set; }
 
     /// <summary>A node's replica; the node must run.</summary>
     public Raft RaftOf(string id) => At(id).Raft!;
@@ -209,6 +214,7 @@ internal sealed class ScenarioWorld : StoryWorld
                 At(words[1]).Options = At(words[1]).Options with { NewestLevel = (int)Number(words[2]) };
                 break;
             case "lease" or "no-lease":
+                HasLeases = true;
                 Each(words, host => host.Options = host.Options with { ReadsByLease = words[0] == "lease" });
                 break;
             case "raise":

@@ -22,12 +22,10 @@ internal sealed class FakeAccess : IAccess
     /// <summary>The answer to a change that is stored.</summary>
     public ChangeCode Outcome { get; set; } = ChangeCode.Done;
 
-    public bool HasPages { get; set; } = true;
-
-    /// <summary>Tells when tokens end.</summary>
     /// <summary>For changes of users. They never wait here, so it only ends a test that hangs.</summary>
     public static TimeSpan Timeout { get; } = TimeSpan.FromMinutes(2);
 
+    /// <summary>Tells when tokens end.</summary>
     public FakeClock Clock { get; } = new();
 
     public UserChanges Users => new(this, Clock);

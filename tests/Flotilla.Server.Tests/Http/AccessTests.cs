@@ -99,20 +99,6 @@ public sealed class AccessTests : IDisposable
         Assert.Equal(401, (await door.GetAsync("/status", Bearer($"none.{hash}"))).Status);
     }
 
-    [Theory, InlineData("backup"), InlineData("channels a/"), InlineData("no-channels")]
-    public async Task A_limit_is_neither_set_nor_restored_while_an_earlier_release_could_ignore_it(string permission)
-    {
-        var root = Bearer(await _access.AddAsync("root", "admin"));
-        await using var door = await StartAsync();
-        foreach (var (level, count) in new[] { (FormatLevel.LimitedUsers - 1, 0), (FormatLevel.LimitedUsers, 2) })
-        {
-            door.Gateway.Status = door.Gateway.Status with { Shards = [door.Gateway.Status.Shards[0] with { Level = level }] };
-            await door.SendAsync("PUT", "/users/ann", $$"""{"rights":["{{permission}}"]}""", headers: root);
-            await door.SendAsync("PUT", "/users", $$"""{"users":[{"name":"bob","rights":["{{permission}}"]}]}""", headers: root);
-            Assert.Equal(count, _access.Users.All.Users.Count(user => user.Permissions is [var only] && $"{only}" == permission));
-        }
-    }
-
     /// <summary>RFC 6750, section 3.</summary>
     [Fact]
     public async Task A_refusal_tells_programs_what_is_wrong_with_the_token()
@@ -227,13 +213,10 @@ public sealed class AccessTests : IDisposable
     }
 
     [Fact]
-    public async Task A_user_gets_a_Redis_database_after_the_upgrade_and_keeps_it_when_its_permissions_change()
+    public async Task A_user_gets_a_Redis_database_and_keeps_it_when_its_permissions_change()
     {
         var root = Bearer(await _access.AddAsync("root", "admin"));
         await using var door = await StartAsync();
-        Assert.Contains("upgrade finish", (await SetAsync("\"shop\"")).Text, StringComparison.Ordinal);
-        door.Gateway.Status =
-            door.Gateway.Status with { Shards = [door.Gateway.Status.Shards[0] with { Level = FormatLevel.RedisDatabases }] };
         (await SetAsync("\"a}b\"")).IsProblem(400, "bad_request");
         Assert.Equal("shop", (await SetAsync("\"shop\"")).Of("redisDatabase"));
         Assert.Equal("""{"name":"ann","rights":[],"tokens":0}""", (await SetAsync("\"0\"")).Text);

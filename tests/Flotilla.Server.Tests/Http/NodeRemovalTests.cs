@@ -62,14 +62,6 @@ public sealed class NodeRemovalTests
         Assert.NotNull(Revocations.By(_access)(new Identity(IdentityKind.Router, "r1"), _access.Clock.Now));
     }
 
-    [Fact]
-    public async Task It_is_not_removed_while_certificates_can_not_be_revoked_yet()
-    {
-        _access.HasPages = false;
-        Assert.Equal(ChangeCode.NeedsUpgrade, (await RemoveAsync(Dead)).Code);
-        Assert.Empty(_changes.Requested);
-    }
-
     private static ChangeAnswer Answer(ChangeCode code) => new(code, [new ShardProgress(new ShardId(1), code, null)], $"It is {code}.");
 
     private Task<ChangeAnswer> RemoveAsync(NodeId node) =>

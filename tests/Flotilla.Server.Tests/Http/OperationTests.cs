@@ -19,7 +19,7 @@ public sealed class OperationTests
             + """{"id":"n3","http":"127.0.0.1:8003","rpc":"127.0.0.1:50053","alive":false}]""";
         const string third =
             """{"id":3,"state":"active","mode":"raft","leader":"n3","term":7,"voters":["n1","n2","n3"],"learners":[]"""
-            + ""","inSync":["n1","n2","n3"],"slots":5460,"ranges":[[10923,16000],[16002,16383]],"version":"7.41"}]""";
+            + ""","inSync":["n1","n2","n3"],"slots":5460,"ranges":[[10923,16000],[16002,16383]],"version":"7.41","formatLevel":11}]""";
         var config = await door.GetAsync("/config");
         Assert.StartsWith(nodes + ",\"shards\":[{\"id\":1,", config.Text, StringComparison.Ordinal);
         Assert.EndsWith(third + "}", config.Text, StringComparison.Ordinal);

@@ -45,12 +45,9 @@ public sealed class UserTests
         Assert.Equal("user:customer-0123", Identify(_access.Authorizer(), second).ToString());
     }
 
-    [Theory]
-    [InlineData(false)]
-    [InlineData(true)]
-    public async Task A_user_gets_a_second_token_when_there_is_no_space_for_anything_else(bool hasPages)
+    [Fact]
+    public async Task A_user_gets_a_second_token_when_there_is_no_space_for_anything_else()
     {
-        _access.HasPages = hasPages;
         await SetAsync("shop", "write a/");
         await SetAsync("new", "write a/");
         Assert.NotNull((await Users.AddTokenAsync("shop", null, Timeout)).Token);
@@ -62,7 +59,7 @@ public sealed class UserTests
             (refusal, length) = answer.Code == ChangeCode.Done ? (refusal, length) : (answer, length / 2);
         }
 
-        Assert.Contains(hasPages ? "2048 KiB" : "64 KiB", refusal!.Detail, StringComparison.Ordinal);
+        Assert.Contains("2048 KiB", refusal!.Detail, StringComparison.Ordinal);
         Assert.NotEqual(ChangeCode.Done, (await SetAsync("one-more", "write")).Code);
         foreach (var name in new[] { "shop", "new", "new", "c0", "c0", "admin", "admin" })
         {
@@ -190,18 +187,13 @@ public sealed class UserTests
     }
 
     [Fact]
-    public async Task Before_the_upgrade_is_finished_nothing_is_promised_that_earlier_nodes_would_not_keep()
+    public async Task A_change_moves_a_user_of_an_old_document_into_its_own_page_and_the_others_stay_valid()
     {
-        _access.HasPages = false;
-        await _access.AddAsync("ann", "read");
-        Assert.Equal(ChangeCode.NeedsUpgrade, (await Users.AddTokenAsync("ann", Timeout, Timeout)).Answer.Code);
-        Assert.Equal(ChangeCode.NeedsUpgrade, (await Users.RevokeCertificatesAsync([new(IdentityKind.Node, "n1")], Timeout)).Code);
+        var token = Convert.ToBase64String(new byte[32]);
+        var old = $$"""{"users":[{"name":"admin","rights":["admin"]},{"name":"ann","rights":["read"],"tokens":["{{token}}"]}]}""";
+        await _access.ReplaceAsync(0, System.Text.Encoding.UTF8.GetBytes(old), Timeout);
         Assert.Equal([0], _access.State.Pages.Present.Select(static page => page.Number));
-        var text = System.Text.Encoding.UTF8.GetString(_access.State.Pages[0]!.Content.Span);
-        Assert.Matches("""^\{"users":\[.*\{"name":"ann","rights":\["read"\],"tokens":\["[^" ]{44}"\]\}\],"nodes":\[\]\}$""", text);
 
-        // Afterwards each change moves its user into a page of its own, and all others stay valid.
-        _access.HasPages = true;
         await SetAsync("bob", "read");
         await SetAsync("ann", "write");
         Assert.Equal("admin ann bob", Names(Users));

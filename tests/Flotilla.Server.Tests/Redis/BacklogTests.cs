@@ -302,7 +302,7 @@ public sealed class BacklogTests : IAsyncDisposable
             SubscriptionBytes = memory.MaxBytes / 2,
         };
         _server = await RedisServer.StartAsync(options, NullLoggerFactory.Instance, TestContext.Current.CancellationToken);
-        _server.Serve(new Served(_store, hasUsers ? _access.Authorizer() : null));
+        _server.Serve(new Served(_store, hasUsers ? _access.Authorizer() : null) { Probes = new FakeProbes() });
         return memory;
     }
 

@@ -144,7 +144,7 @@ public sealed class ConnectionTests : IAsyncDisposable
     }
 
     [Fact]
-    public async Task No_pattern_gets_into_the_log_of_an_earlier_release()
+    public async Task A_shard_without_a_log_gets_no_pattern_in_a_transaction()
     {
         using var client = await RedisConnection.OpenAsync(await StartAsync());
         Assert.Equal("+OK", await client.CallAsync("MULTI"));
@@ -286,7 +286,7 @@ public sealed class ConnectionTests : IAsyncDisposable
             },
             NullLoggerFactory.Instance,
             TestContext.Current.CancellationToken);
-        _server.Serve(new Served(_store));
+        _server.Serve(new Served(_store) { Probes = new FakeProbes() });
         return _server.Address!.Value.Port;
     }
 }

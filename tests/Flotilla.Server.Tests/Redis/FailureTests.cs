@@ -164,7 +164,7 @@ public sealed class FailureTests : RedisTest
         // The message waits, and the write behind it is still refused: a library repeats this pipeline.
         await client.WriteAsync("GET a\r\nPUBLISH news hello\r\nINCR n\r\n");
         Assert.StartsWith("-LOADING ", await client.ReadAsync(), StringComparison.Ordinal);
-        Server.Serve(new Served(Store));
+        Server.Serve(new Served(Store) { Probes = Probes });
         Assert.Equal(":1", await client.ReadAsync());
         Assert.StartsWith("-LOADING ", await client.ReadAsync(), StringComparison.Ordinal);
         Assert.Equal("*[$message $news $hello]", await subscriber.ReadAsync());

@@ -13,6 +13,7 @@ namespace Flotilla.Server.Tests.Redis;
 public sealed class OneSlotTests : IAsyncLifetime
 {
     private readonly FakeGateway _store = new();
+    private readonly FakeProbes _probes = new();
     private RedisServer _server = null!;
     private RedisConnection _client = null!;
 
@@ -22,7 +23,7 @@ public sealed class OneSlotTests : IAsyncLifetime
             new RedisServerOptions(new RequestLimits()) { Listen = new HostPort("127.0.0.1", 0) },
             NullLoggerFactory.Instance,
             TestContext.Current.CancellationToken);
-        _server.Serve(new Served(_store));
+        _server.Serve(new Served(_store) { Probes = _probes });
         _client = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
     }
 
@@ -55,11 +56,10 @@ public sealed class OneSlotTests : IAsyncLifetime
         Assert.Empty(_store.Reads); // Those of single keys.
     }
 
-    [Theory]
-    [InlineData(ResultCode.NeedsUpgrade)]
-    [InlineData(ResultCode.UnsupportedInMode)]
-    public async Task A_shard_without_transactions_gets_the_keys_one_by_one(ResultCode code)
+    [Fact]
+    public async Task A_shard_without_transactions_gets_the_keys_one_by_one()
     {
+        const ResultCode code = ResultCode.UnsupportedInMode;
         _store.OnExecute = (command, _) =>
             command.Kind == CommandKind.RedisBatch ? new ValueTask<Answer>(FakeGateway.Answered(code)) : null;
         _store.OnScan = _ => new ScanAnswer(code, [], null, default, default, null, null);
@@ -70,8 +70,8 @@ public sealed class OneSlotTests : IAsyncLifetime
     [Fact]
     public async Task A_command_that_is_too_large_for_its_shard_is_refused_whole()
     {
-        _store.OnExecute = static (command, _) =>
-            command.Kind == CommandKind.RedisBatch ? new ValueTask<Answer>(FakeGateway.Answered(ResultCode.TooLarge)) : null;
+        _probes.Capabilities = ShardCapabilities.Minimal;
+        _store.OnExecute = static (_, _) => new ValueTask<Answer>(FakeGateway.Answered(ResultCode.TooLarge));
         _store.OnScan = static _ => new ScanAnswer(ResultCode.TooLarge, [], null, default, default, null, null);
         Assert.StartsWith("-ERR ", await _client.CallAsync("MSET", "{t}a", "1", "{t}b", "2"), StringComparison.Ordinal);
         Assert.StartsWith("-ERR ", await _client.CallAsync("MGET", "{t}a", "{t}b"), StringComparison.Ordinal);

@@ -69,35 +69,4 @@ public abstract class RedisTest : IAsyncDisposable
         _clients.Add(await RedisConnection.OpenAsync(Server.Address!.Value.Port));
         return _clients[^1];
     }
-
-    /// <summary>The shard of the key "dead" does not answer.</summary>
-    private protected sealed class FakeProbes : IShardProbes
-    {
-        public bool CanServe { get; set; } = true;
-
-        public ShardCapabilities Capabilities { get; set; } = ShardCapabilities.Minimal;
-
-        public Dictionary<Slot, EventLoop> Loops { get; } = [];
-
-        public bool TakesClients(Flotilla.Raft.NodeId node) => true;
-
-        public ShardCapabilities CapabilitiesOf(Slot slot) => Capabilities;
-
-        public EventLoop? LoopOf(Slot slot) => Loops.GetValueOrDefault(slot);
-
-        public ILocalReads? BeginReads() => null;
-
-        public ReadStart StartOfReads(Slot slot) => default;
-
-        public void NoteStartOfReads(ReadStart start)
-        {
-        }
-
-        public bool MayWait(ReadOnlySpan<byte> key) => Ascii.Equals(key, "dead");
-
-        public (long Keys, long Expiring, IReadOnlyList<DatabaseSize> Databases)? CountKeys(ShardId shard) =>
-            (10 * shard.Value, shard.Value, []);
-
-        public Task<int> CountCopiesAsync(long wanted, int timeoutMs) => Task.FromResult(2);
-    }
 }

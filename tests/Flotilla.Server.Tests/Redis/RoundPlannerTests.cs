@@ -80,8 +80,7 @@ public sealed class RoundPlannerTests
     [Theory]
     [InlineData(FormatLevel.Newest, ShardReplication.Log, "[set incr get]")]
     [InlineData(FormatLevel.Newest, ShardReplication.Registers, "Put Increment")]
-    [InlineData(FormatLevel.RedisCommands, ShardReplication.Log, "Put [incr]")]
-    [InlineData(FormatLevel.Oldest, ShardReplication.Log, "Put Increment")]
+    [InlineData(FormatLevel.Oldest, ShardReplication.Log, "[set incr get]")]
     public void The_capabilities_of_a_shard_decide_between_sub_batches_and_plain_requests(
         int level, ShardReplication replication, string requests)
     {

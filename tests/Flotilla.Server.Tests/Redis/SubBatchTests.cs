@@ -49,7 +49,7 @@ public sealed class SubBatchTests : RedisTest
     // Every reply is 1.
     private void Answer(Func<string, ResultCode?> refusal, int most = int.MaxValue)
     {
-        Probes.Capabilities = new ShardCapabilities(FormatLevel.RedisDatabases, ShardReplication.Log);
+        Probes.Capabilities = new ShardCapabilities(FormatLevel.Oldest, ShardReplication.Log);
         Store.OnExecute = (command, _) =>
         {
             var commands = RedisBatch.Decode(in command).Commands;

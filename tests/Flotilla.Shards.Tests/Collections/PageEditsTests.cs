@@ -19,8 +19,8 @@ public sealed class PageEditsTests
     private readonly Random _random = new(1);
 
     [Theory]
-    [InlineData(FormatLevel.EditChecksums - 1)]
-    [InlineData(FormatLevel.EditChecksums)]
+    [InlineData(ReplayRule.EditChecksums - 1)]
+    [InlineData(ReplayRule.EditChecksums)]
     public void Commands_that_split_merge_and_drop_pages_or_fail_give_the_same_records(int level)
     {
         var replicas = Start(level);

@@ -247,7 +247,7 @@ internal sealed class RandomEpochs
                 node.Registers.Keep(replica.Registers.TakeRegisterCheckpoint());
                 break;
             case < 66 when node.Replica is { } replica:
-                replica.Saves.RequestSnapshot();
+                replica.Saves.RequestCheckpoint();
                 break;
             case < 70 when node.Replica is { } replica:
                 replica.Registers.WishForLog();

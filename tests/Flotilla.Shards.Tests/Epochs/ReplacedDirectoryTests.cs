@@ -1,3 +1,4 @@
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
 using Flotilla.Registers;
@@ -21,6 +22,7 @@ public sealed class ReplacedDirectoryTests
     private static readonly ShardGenesis Genesis = new(new ShardId(1), new GroupId(7), [N1, new NodeId("n2"), N3], AllSlots)
     {
         Mode = ShardMode.Quorum,
+        Level = FormatLevel.Newest,
     };
 
     [Theory]
@@ -32,7 +34,7 @@ public sealed class ReplacedDirectoryTests
         var self = new Incarnation(203);
         var clock = new ClockReading(new Instant(1_000_000), 1_700_000_000_000);
         var replica = new Replica(Genesis, N3, self, new ReplicaOptions(), RaftRecovery.Empty, 1, clock);
-        var members = new Configuration([Voter("n1", 101), Voter("n2", 102), Voter("n3", named)]);
+        var members = new Configuration([Voter("n1", 101), Voter("n2", 102), Voter("n3", named)]).AtLevel(FormatLevel.Newest);
         Entry[] entries =
         [
             new(new LogIndex(1), new Term(1), EntryKind.NoOp, default),

@@ -7,8 +7,6 @@ using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Image;
 using Flotilla.Shards.State;
 using Flotilla.Storage.Records;
-using Flotilla.Storage.Snapshots;
-using Flotilla.Testing;
 using Flotilla.Testing.Records;
 using Flotilla.Topology;
 
@@ -29,8 +27,7 @@ internal sealed class FleetRecords(FleetNode node, GroupId group, Action<long, A
     private ImageImport? _import;
 
     /// <summary>The last checkpoint; null if there is none.</summary>
-    public LoadedState? Load(RaftRecovery log) =>
-        LoadedState.Recover(_stores, SnapshotStore.Open(new SimulatedDisk(), new SnapshotOptions { IdSeed = 0 }), group, log, 0);
+    public LoadedState? Load(RaftRecovery log) => LoadedState.Recover(_stores, group, log);
 
     public RecordCache CreateStore() => _stores.Create().Records;
 

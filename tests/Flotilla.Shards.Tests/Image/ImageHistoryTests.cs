@@ -49,7 +49,7 @@ public sealed class ImageHistoryTests
     private static StateImage Run(ulong seed, Dictionary<ResultCode, int> seen)
     {
         // In every second history, lives are so long that jumps of time extend them.
-        var (level, unitMs) = seed % 2 == 0 ? (FormatLevel.First, 1) : (FormatLevel.Outages, 1000);
+        var (level, unitMs) = seed % 2 == 0 ? (FormatLevel.First, 1) : (ReplayRule.Outages, 1000);
         var history = new History(seed, unitMs);
         var random = new SplitMix64(seed * 77);
         var original = new LogOf(new BTree(), History.OwnedSlots, level);

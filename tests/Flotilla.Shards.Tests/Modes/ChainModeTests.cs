@@ -250,7 +250,7 @@ public sealed class ChainModeTests
         }
 
         var leader = fleet.Leader;
-        leader.Replica!.Saves.RequestSnapshot();
+        leader.Replica!.Saves.RequestCheckpoint();
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(leader, Command.Put(B("k"), B("v")))).Code);
         fleet.Until(() => leader.Base.Index > LogIndex.Zero);
         fleet.Start(away);

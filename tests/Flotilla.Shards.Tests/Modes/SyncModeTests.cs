@@ -247,7 +247,7 @@ public sealed class SyncModeTests
         Fleet.Isolate(far);
         fleet.Run(3000);
         var leader = fleet.Leader;
-        leader.Replica!.Saves.RequestSnapshot();
+        leader.Replica!.Saves.RequestCheckpoint();
         fleet.Execute(leader, Command.Put(B("k"), B("v")));
         fleet.Until(() => leader.Checkpoint > LogIndex.Zero);
         Fleet.Kill(leader);

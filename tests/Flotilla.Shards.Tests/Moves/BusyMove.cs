@@ -31,10 +31,10 @@ internal sealed class BusyMove
     private Instant _now = new(1_000_000);
     private int _writes;
 
-    public BusyMove(int level = FormatLevel.Newest, int valueBytes = 20)
+    public BusyMove(int valueBytes = 20)
     {
-        Source.Machine.Level = level;
-        _target.Machine.Level = level;
+        Source.Machine.Level = FormatLevel.Newest;
+        _target.Machine.Level = FormatLevel.Newest;
         Write(Enumerable.Range(0, Records), valueBytes);
         Take(new ShardLogEntry.Begin(Source.Group, _target.Id, _target.Group, Source.Machine.Ownership.Slots));
     }

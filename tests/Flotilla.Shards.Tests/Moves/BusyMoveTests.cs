@@ -90,16 +90,6 @@ public sealed class BusyMoveTests
         }
     }
 
-    [Fact]
-    public void A_log_that_an_earlier_release_reads_gets_no_bookmark()
-    {
-        var move = new BusyMove(FormatLevel.Bookmarks - 1);
-        move.Source.Applied = static (step, _) => Assert.IsNotType<ShardLogEntry.Bookmark>(step);
-        move.Step(20);
-        move.Source.Elect();
-        move.ArrivesWithin(1000);
-    }
-
     [Theory, InlineData(false, 1), InlineData(true, 3000)]
     public void The_scan_waits_while_the_target_exceeds_its_rate_limit(bool missesTheEnd, int msUntilItGoesOn)
     {
@@ -123,10 +113,6 @@ public sealed class BusyMoveTests
         Assert.True(move.Sent.Count > sent);
         move.ArrivesWithin(1000);
     }
-
-    [Fact]
-    public void A_source_of_an_earlier_release_is_not_asked_for_a_pause() =>
-        new BusyMove(FormatLevel.TargetThrottle - 1) { TargetAllowance = -1 << 20 }.ArrivesWithin(1000);
 
     [Fact]
     public void A_new_leader_waits_as_long_for_a_large_move_as_the_last_one()

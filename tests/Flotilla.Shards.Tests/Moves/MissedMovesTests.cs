@@ -109,7 +109,7 @@ public sealed class MissedMovesTests
     private void Recover() => new EntryRun(_survivor).Begin(
         new Entry(
             _survivor.LastApplied.Next, Recovered, EntryKind.Configuration,
-            ConfigurationCodec.Encode(Configuration.Genesis([new NodeId("n1")], FormatLevel.Recovery)
+            ConfigurationCodec.Encode(Configuration.Genesis([new NodeId("n1")], ReplayRule.Recovery)
                 .Recovering(new NodeId("n1"), _survivor.LastApplied))),
         null);
 

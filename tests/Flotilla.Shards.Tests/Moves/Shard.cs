@@ -22,7 +22,7 @@ internal sealed class Shard
     private readonly List<Entry> _log = [];
     private StateMachine _follower;
 
-    public Shard(int number, MoveOptions options, IReadOnlyList<Slot> slots, int level = FormatLevel.First)
+    public Shard(int number, MoveOptions options, IReadOnlyList<Slot> slots, int level = FormatLevel.Newest)
     {
         _options = options;
         Id = new ShardId(number);

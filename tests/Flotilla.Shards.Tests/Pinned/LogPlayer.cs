@@ -80,7 +80,7 @@ internal sealed class LogPlayer
 
     private ulong Checksum()
     {
-        if (Machine.Level >= FormatLevel.Checksums)
+        if (Machine.Level >= ReplayRule.Checksums)
         {
             return Machine.Checksum.Value;
         }

@@ -38,22 +38,18 @@ public sealed class PinnedLogTests
     [Fact]
     public void Every_released_command_is_pinned_alone_and_in_a_script()
     {
-        Assert.Contains(FormatLevel.Newest - 1, PinnedLog.Levels);
-        foreach (var level in PinnedLog.Levels)
+        Assert.Contains(FormatLevel.Oldest, PinnedLog.Levels);
+        foreach (var level in PinnedLog.Levels.Where(static level => level >= FormatLevel.Oldest))
         {
             var logged = PinnedLog.NamesOf(level).SelectMany(name => PinnedLog.Read(level, name))
                 .SelectMany(static entry => PinnedLog.CommandsOf(entry.Payload)).SelectMany(PinnedLog.RedisCommandsOf).ToList();
             var rows = DataCommands.All.Concat(DataCommands.OfNodes).Where(row => row.Level <= level).ToList();
             AssertPinned(rows, logged.Select(static one => one.Command), $"at level {level}");
-            if (level >= FormatLevel.Collections)
-            {
-                var called = logged.SelectMany(static one => ScriptTrace.Of(one)?.ReadCalls() ?? []).Select(static call => call.Command);
 
-                // With guards, a log has only the writes of a script, and its FLUSHDB as deletes of single keys.
-                var traced = rows.Where(static row => row.Group != DataCommands.ScriptingGroup)
-                    .Where(row => row is { IsWrite: true, Name: not "flushdb" } || level < FormatLevel.ScriptGuards);
-                AssertPinned(traced, called, $"in a script at level {level}");
-            }
+            // A log has only the writes of a script, and its FLUSHDB as deletes of single keys.
+            var called = logged.SelectMany(static one => ScriptTrace.Of(one)?.ReadCalls() ?? []).Select(static call => call.Command);
+            var traced = rows.Where(static row => row is { IsWrite: true, Name: not "flushdb", Group: not DataCommands.ScriptingGroup });
+            AssertPinned(traced, called, $"in a script at level {level}");
         }
     }
 

@@ -113,7 +113,7 @@ public sealed class PausedApplyTests
         Gather(fleet, Enumerable.Repeat(Transaction(20), 30));
         fleet.Until(() => node.Replica!.IsPaused);
         var paused = node.Replica!.LastApplied.Next;
-        node.Replica.Saves.RequestSnapshot();
+        node.Replica.Saves.RequestCheckpoint();
         Assert.Null(node.Replica.Backups.TakeBackup());
         fleet.Until(() => node.CheckpointsBegun > 0);
         Assert.Equal(paused, node.Replica.LastApplied);

@@ -59,7 +59,7 @@ public sealed class RedisBatchTests
     public void Entries_of_release_1_7_are_still_split_where_it_split_them()
     {
         var writes = Enumerable.Range(0, 1000).Select(static i => $"SETRANGE {{a}}{i} 1048575 x").ToArray();
-        var log = new LogOf(FormatLevel.RedisCommands);
+        var log = new LogOf(ReplayRule.Collections - 1);
         var answer = log.One(0, Batch(writes) with { MaxValueBytes = 1 << 20 });
         var replies = Replies(in answer);
         Assert.StartsWith(":1048576 :1048576 ", replies, StringComparison.Ordinal);

@@ -16,7 +16,7 @@ public sealed class SubBatchTests
 {
     private readonly LogOf _log = new();
 
-    public SubBatchTests() => _log.Machine.Level = FormatLevel.RedisDatabases;
+    public SubBatchTests() => _log.Machine.Level = ReplayRule.RedisDatabases;
 
     [Fact]
     public void Watchers_see_every_write_of_a_sub_batch_and_each_has_a_higher_version()

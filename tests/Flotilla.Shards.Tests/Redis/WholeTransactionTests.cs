@@ -16,7 +16,7 @@ public sealed class WholeTransactionTests
 {
     private const int MiB = 1 << 20;
 
-    private readonly LogOf _log = new(FormatLevel.WholeTransactions);
+    private readonly LogOf _log = new(ReplayRule.WholeTransactions);
 
     [Fact]
     public void Many_writes_to_one_large_hash_all_run()
@@ -48,30 +48,9 @@ public sealed class WholeTransactionTests
         Assert.Equal((ResultCode.BadRequest, "its replies would have more than 8 MiB"), (refused.Code, Text(refused.Value)));
         Assert.Equal(1, _log.Machine.Records.Count);
 
-        var follower = new LogOf(FormatLevel.WholeTransactions);
+        var follower = new LogOf(ReplayRule.WholeTransactions);
         _log.Entries.ForEach(entry => follower.Apply(in entry, null));
         Assert.Equal(_log.Machine.StateDigest(), follower.Machine.StateDigest());
-    }
-
-    [Theory, Slow]
-    [InlineData("APPEND k x")]
-    [InlineData("EXPIRE k 100")]
-    [InlineData("GETEX k EX 100")]
-    [InlineData("COPY k {k}2 REPLACE")]
-    [InlineData("SETRANGE {k}2 1000000 x")]
-    [InlineData("HINCRBYFLOAT {k}h f 1e300")]
-    [InlineData("SET {k}2 v")]
-    [InlineData("GET k")]
-    public void The_leader_foresees_exactly_those_that_would_be_cut_short(string command)
-    {
-        foreach (var count in new[] { 17, 18 })
-        {
-            var log = new LogOf(FormatLevel.RedisCommands);
-            log.One(0, Limited(Batch($"SET k {Long(1_000_000)}", $"HSET {{k}}h long {Long(1_000_000)}")));
-            var batch = Limited(Batch([.. Enumerable.Repeat(command, count)]));
-            var foreseen = RedisBatchCost.MayBeCut(RedisBatchCodec.Decode(batch.Value), log.Machine.Records, 0);
-            Assert.Equal(Text(log.One(0, batch).Value).Contains("was not executed", StringComparison.Ordinal), foreseen);
-        }
     }
 
     private static Command Counting(int commands) => Batch([.. Enumerable.Repeat("HINCRBY stock n 1", commands)]);

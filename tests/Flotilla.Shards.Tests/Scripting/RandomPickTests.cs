@@ -9,15 +9,15 @@ public sealed class RandomPickTests
 {
     private const int Picks = 50;
 
-    [Theory, InlineData(FormatLevel.BatchSeeds, 45, Picks), InlineData(FormatLevel.BatchSeeds - 1, 1, 1)]
-    public void The_scripts_of_a_round_pick_independently_from_the_new_level_on(int level, int fewest, int most)
+    [Fact]
+    public void The_scripts_of_a_round_pick_independently()
     {
-        var shard = ShardWithSet(level);
+        var shard = ShardWithSet(FormatLevel.Newest);
         var traces = shard.Trace([.. Enumerable.Repeat("return redis.call('srandmember', 's')", Picks)]);
-        Assert.InRange(traces.Select(shard.Apply).Distinct(StringComparer.Ordinal).Count(), fewest, most);
+        Assert.InRange(traces.Select(shard.Apply).Distinct(StringComparer.Ordinal).Count(), 45, Picks);
     }
 
-    [Theory, InlineData(FormatLevel.BatchSeeds, 45, Picks), InlineData(FormatLevel.BatchSeeds - 1, 1, 1)]
+    [Theory, InlineData(ReplayRule.BatchSeeds, 45, Picks), InlineData(ReplayRule.BatchSeeds - 1, 1, 1)]
     public void The_transactions_of_an_entry_pick_independently_from_the_new_level_on(int level, int fewest, int most)
     {
         var replicas = ShardWithSet(level).Replicas;

@@ -33,12 +33,7 @@ internal sealed class ScriptedReplicas(ScriptEngine? engine = null, int level = 
 
         var replies = result.Value;
         Assert.Equal(ResultCode.Ok, result.Code);
-        var hasMore = RedisBatch.TryTakeReply(ref replies, out var reply, out _);
-        while (hasMore)
-        {
-            hasMore = ScriptReply.TryTakeMessage(ref reply, out _, out _);
-        }
-
+        _ = RedisBatch.TryTakeReply(ref replies, out var reply, out _);
         var text = Encoding.Latin1.GetString(reply.Span).Replace("\r\n", "|", StringComparison.Ordinal);
         return string.Concat(text.Select(static one => one is >= ' ' and <= '~' ? $"{one}" : $"\\x{(int)one:x2}"));
     }

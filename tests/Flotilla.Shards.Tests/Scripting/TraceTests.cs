@@ -1,4 +1,3 @@
-using Flotilla.Primitives;
 using Flotilla.Scripts;
 using Flotilla.Shards.Admission.Scripting;
 using Flotilla.Shards.Hosting;
@@ -137,16 +136,6 @@ public sealed class TraceTests
         engine.RestsUntilMs = engine.ClockMs() + 100;
         Assert.Equal(":1|", Shown(fleet.Result(fleet.Execute(fleet.Leader, Eval(Count, Sharded)))));
         Assert.InRange(engine.ClockMs() - engine.RestsUntilMs, 0, 20);
-    }
-
-    [Fact]
-    public void Below_the_level_of_guards_a_trace_has_no_effect_where_its_script_would_have_read_something_else()
-    {
-        var shard = new ScriptedReplicas(level: FormatLevel.Collections);
-        var traces = shard.Trace(Count, Count, "return redis.call('get', 'key')");
-        Assert.Equal("", shard.Apply(traces[1]));
-        Assert.Equal("", shard.Apply(traces[2]));
-        Assert.Equal([":1|", ":2|", "$1|2|"], traces.Select(shard.Apply), StringComparer.Ordinal);
     }
 
     [Fact]

@@ -1,4 +1,3 @@
-using Flotilla.Primitives;
 using Flotilla.Shards.Requests.Batches;
 using Flotilla.Shards.Requests.Transactions;
 using Flotilla.Shards.Tests.Redis;
@@ -25,7 +24,7 @@ public sealed class CopyDivisionTests
         _ = source.Multi($"SET {{t}}a value PX {Hour}");
 
         var rename = RedisBatch.Of([Batches.ArgumentsOf("RENAME {t}a {t}b")], [], head);
-        var division = Division.Of(in rename, static key => key.Span[^1] == 'b' ? 0 : 1, static () => FormatLevel.Newest);
+        var division = Division.Of(in rename, static key => key.Span[^1] == 'b' ? 0 : 1);
         Assert.Null(division.Prepared(1, source.Apply(division.Share(1))[0]));
 
         Assert.Equal("+OK", Batches.Replies(division.Join(target.Apply(division.Share(0))[0])));

@@ -133,7 +133,6 @@ public sealed class StepTests
     {
         var share = RedisBatch.Of([Batches.ArgumentsOf("MSET a 5 b 6")], [], new BatchHead(BatchForm.Transaction, default));
         var step = new TransactionStep(StepKind.Prepare, Attempt(1), Here.Group, share) { Overwritten = [B("1"), B("2"), B("3"), B("4")] };
-        Assert.Equal(FormatLevel.MergedWrites, step.ToCommand().Level);
         var prepared = Run(step.ToCommand() with { MaxValueBytes = 100 });
         var reader = new ImageReader();
         var block = new ArrayBufferWriter<byte>();

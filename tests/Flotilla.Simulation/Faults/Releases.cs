@@ -14,9 +14,7 @@ namespace Flotilla.Simulation.Faults;
 /// </summary>
 public sealed class Releases(World world, Chance chance) : Invariant
 {
-    /// <summary>The newest format level that the earlier release reads.</summary>
-    public const int Earlier = FormatLevel.Newest - 1;
-
+    private const int Earlier = FormatLevel.Oldest;
     private const int Later = FormatLevel.Newest;
 
     private readonly Dictionary<ShardId, (LogIndex Index, int Level)> _committed = [];

@@ -91,7 +91,7 @@ public sealed class SwitchStrikes
             default:
                 foreach (var replica in replicas)
                 {
-                    replica.Node.Post(replica, (r, _) => r.Saves.RequestSnapshot());
+                    replica.Node.Post(replica, (r, _) => r.Saves.RequestCheckpoint());
                 }
 
                 break;

@@ -1,6 +1,5 @@
 using System.Text;
 using Flotilla.Data;
-using Flotilla.Primitives;
 using Flotilla.Shards;
 using Flotilla.Shards.State;
 using Flotilla.Shards.State.Moves;
@@ -35,7 +34,7 @@ public sealed class WholeMoves(World world) : MeaningInvariant
             case ShardLogEntry.Freeze freeze:
                 var move = machine.Ownership.Outgoing.First(m => m.Begin == freeze.Move);
                 _frozen[new MoveId(shard.Group, freeze.Move)] =
-                    new Frozen(move.Slots.Slots, Dump(machine, move.Slots.Slots, machine.LogTimeMs), machine.LogTimeMs, machine.Level);
+                    new Frozen(move.Slots.Slots, Dump(machine, move.Slots.Slots, machine.LogTimeMs), machine.LogTimeMs);
                 world.Count("frozen move");
                 break;
             case ShardLogEntry.Unfreeze unfreeze:
@@ -58,9 +57,7 @@ public sealed class WholeMoves(World world) : MeaningInvariant
             throw Broken($"shard {shard.Shard} accepts {accept.Id}, which is not frozen at its source (hazard 39)");
         }
 
-        // At earlier levels a move keeps the log times as they are.
-        var frozenAtMs = Math.Max(machine.Level, frozen.Level) >= FormatLevel.AgreedTime ? accept.LogTimeMs : frozen.LogTimeMs;
-        var here = Dump(machine, frozen.Slots, frozenAtMs);
+        var here = Dump(machine, frozen.Slots, accept.LogTimeMs);
         if (here != frozen.Records)
         {
             throw Broken(
@@ -68,11 +65,11 @@ public sealed class WholeMoves(World world) : MeaningInvariant
                 + $"{here}--- frozen:\n{frozen.Records}");
         }
 
-        if (machine.LogTimeMs < frozenAtMs)
+        if (machine.LogTimeMs < accept.LogTimeMs)
         {
             throw Broken(
                 $"shard {shard.Shard} accepts {accept.Id} at log time {machine.LogTimeMs}, "
-                + $"and it was frozen at {frozenAtMs} (hazard 43)");
+                + $"and it was frozen at {accept.LogTimeMs} (hazard 43)");
         }
     }
 
@@ -83,7 +80,7 @@ public sealed class WholeMoves(World world) : MeaningInvariant
         return visitor.Text.ToString();
     }
 
-    private sealed record Frozen(SlotSet Slots, string Records, long LogTimeMs, int Level);
+    private sealed record Frozen(SlotSet Slots, string Records, long LogTimeMs);
 
     private readonly struct Dumper(SlotSet slots, long frozenAtMs, StringBuilder text) : IRecordVisitor
     {

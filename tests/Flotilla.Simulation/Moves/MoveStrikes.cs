@@ -135,7 +135,7 @@ public sealed class MoveStrikes
                     .Select(n => World.ReplicaOn(n, victim.Genesis.Shard))
                     .OfType<HostedReplica>())
                 {
-                    replica.Node.Post(replica, (r, _) => r.Saves.RequestSnapshot());
+                    replica.Node.Post(replica, (r, _) => r.Saves.RequestCheckpoint());
                 }
 
                 break;

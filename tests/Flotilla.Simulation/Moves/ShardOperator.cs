@@ -1,4 +1,3 @@
-using Flotilla.Primitives;
 using Flotilla.Shards;
 using Flotilla.Shards.State;
 using Flotilla.Shards.State.Moves;
@@ -146,15 +145,11 @@ public sealed class ShardOperator
 
         if (LeaderOf(_world.Shards[0]) is { } leader)
         {
-            leader.Node.Post(leader, (replica, clock) =>
+            leader.Node.Post(leader, (replica, _) =>
             {
                 if (replica.Moves.Propose(new ShardLogEntry.SetRing(Ring.Newest, IsPaused: false)))
                 {
                     _world.Count("ring upgraded");
-                }
-                else
-                {
-                    _ = replica.RaiseLevel(FormatLevel.Ring, static _ => true, clock);
                 }
             });
         }

@@ -1,4 +1,3 @@
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Drivers.Moves;
 using Flotilla.Shards.State;
@@ -139,15 +138,11 @@ public sealed class SimulatedSteward
 
         var key = new ShardKey(hosted.Genesis.Shard, hosted.Genesis.Group.Value);
         var gone = ShardLife.Gone(view);
-        _node.Post(hosted, (replica, clock) =>
+        _node.Post(hosted, (replica, _) =>
         {
             foreach (var step in Steps(hosted, key, view))
             {
-                if (!replica.Moves.Propose(step) && step is ShardLogEntry.SetRing)
-                {
-                    // The product also raises all shards to one format level.
-                    _ = replica.RaiseLevel(FormatLevel.Ring, static _ => true, clock);
-                }
+                replica.Moves.Propose(step);
             }
 
             foreach (var group in gone)

@@ -35,7 +35,7 @@ public sealed partial class SimulatedNode
     private void StartReplica(HostedReplica hosted)
     {
         var (group, found) = (hosted.Genesis.Group, _wal!.Recovered(hosted.Genesis.Group));
-        var loaded = LoadedState.Recover(Records.Stores, _store!, group, found, SimulatedRecords.ImportBytes);
+        var loaded = LoadedState.Recover(Records.Stores, group, found);
         var recovered = found with { Snapshot = loaded?.Meta };
         var log = ReadLog(hosted.Genesis, recovered);
         recovered = recovered with

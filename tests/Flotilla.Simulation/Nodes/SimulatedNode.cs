@@ -5,7 +5,6 @@ using Flotilla.Shards;
 using Flotilla.Shards.Hosting;
 using Flotilla.Storage;
 using Flotilla.Storage.Checkpoints;
-using Flotilla.Storage.Snapshots;
 using Flotilla.Testing;
 using Flotilla.Topology;
 using Flotilla.Topology.Gossip;
@@ -27,7 +26,6 @@ public sealed partial class SimulatedNode
     private List<(HostedReplica Replica, LogIndex Through)> _beingReleased = [];
     private readonly List<HostedReplica> _replicas;
     private Wal? _wal;
-    private SnapshotStore? _store;
     private bool _runScheduled;
     private bool _syncing;
     private bool _hadLog;
@@ -114,7 +112,6 @@ public sealed partial class SimulatedNode
             GenerationSeed = _chance.Next(),
         });
         Records = new SimulatedRecords(_world, this, _chance.Fork());
-        _store = SnapshotStore.Open(Disk.Folder("snapshots"), new SnapshotOptions { IdSeed = 0 });
         Boot++;
         _checkpoints = CheckpointStore.Open(Disk.Folder("snapshots"), (ulong)Boot, _retired.Keys.ToHashSet());
         ForgetRetired();

@@ -11,8 +11,8 @@ using Flotilla.Testing.Records;
 namespace Flotilla.Simulation.Nodes;
 
 /// <summary>
-/// The records of one process on its disk, behind caches that may be tiny. Reads fail, or end late and in any order. A checkpoint may fail, lose power
-/// at any step, or overtake a read that has seen the older records.
+/// The records of one process on its disk, behind caches that may be tiny. Reads fail, or end late and in any order. A checkpoint may
+/// fail, lose power at any step, or overtake a read that has seen the older records.
 /// </summary>
 public sealed class SimulatedRecords(World world, SimulatedNode node, Chance chance)
 {

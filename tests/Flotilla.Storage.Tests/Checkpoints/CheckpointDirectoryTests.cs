@@ -22,7 +22,6 @@ public sealed class CheckpointDirectoryTests : IDisposable
         {
             using var directory = DataDirectory.Open(Options());
             using var wal = directory.OpenLog(LogOptions);
-            _ = directory.OpenSnapshots(wal, directory.OpenRecords());
             if (start == 2)
             {
                 File.Delete(directory.SnapshotDisk.PathOf(Registers.FileName));
@@ -64,7 +63,6 @@ public sealed class CheckpointDirectoryTests : IDisposable
         {
             using var directory = DataDirectory.Open(Options());
             using var wal = directory.OpenLog(LogOptions);
-            _ = directory.OpenSnapshots(wal, directory.OpenRecords());
             Assert.Empty(directory.OpenCheckpoints(wal).Groups);
             Assert.Empty(directory.SnapshotDisk.List());
             Assert.Empty(wal.Groups);

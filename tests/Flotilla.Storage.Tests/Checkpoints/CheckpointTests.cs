@@ -1,6 +1,5 @@
 using Flotilla.Raft;
 using Flotilla.Storage.Checkpoints;
-using Flotilla.Storage.Snapshots;
 using Flotilla.Testing;
 using Flotilla.Topology;
 
@@ -304,18 +303,11 @@ public sealed class CheckpointTests
         _ = Registers.Write(store, 9);
         _ = Registers.Write(store, 3, [1], Registers.Other);
         _disk.SetContent("snapshots/feed000000000042-00000000000000aa.registers.tmp", "cut off"u8);
-        var snapshots = SnapshotStore.Open(_disk.Folder("snapshots"));
-        using (var writer = snapshots.Create(Registers.G, new LogIndex(5), new Term(1)))
-        {
-            writer.Append([1, 2, 3]);
-            _ = writer.Complete();
-        }
+        var snapshot = Snapshots.Small.Write(_disk.Folder("snapshots"), 5);
 
         store = CheckpointStore.Open(_disk.Folder("snapshots"), 2, new HashSet<GroupId> { Registers.G });
         Assert.Equal([Registers.Other], store.Groups);
-        Assert.Equal(
-            ["0000000000000007.registers", SnapshotStore.Open(_disk.Folder("snapshots")).Latest(Registers.G)!.FileName],
-            _disk.Folder("snapshots").List());
+        Assert.Equal(["0000000000000007.registers", snapshot.FileName], _disk.Folder("snapshots").List());
     }
 
     private (Wal Wal, CheckpointStore Store) Open() => Open(_disk);

@@ -14,36 +14,30 @@ public sealed class CompactionTests : IDisposable
     private const long MiB = 1 << 20;
     private const long GiB = 1 << 30;
 
-    private static readonly RocksSettings WithEightCores = new(64 * MiB, Compresses: true, IsLazy: true) { Cores = 8 };
+    private static readonly RocksSettings WithEightCores = new(64 * MiB, IsLazy: true) { Cores = 8 };
 
     private readonly DirectoryInfo _folder = Directory.CreateTempSubdirectory("flotilla-records-");
 
     public void Dispose() => _folder.Delete(recursive: true);
 
     [Fact]
-    public void Commits_and_compactions_compress_once_that_is_switched_on()
+    public void Commits_and_compactions_compress()
     {
         var value = Encoding.ASCII.GetBytes(RandomNumberGenerator.GetString("ab", 100_000));
-        using (var disk = Open(compresses: false))
+        using (var disk = Open())
         {
             // With ample space, blocks may be skipped because of what their thread has written before, also in other tests.
             disk.ReservedBytes = long.MaxValue / 2;
             Write(disk, value, 0, 2);
             Write(disk, value, 1, 3);
-            disk.Compact([], [], CancellationToken.None);
-            Assert.InRange(disk.Bytes, 400_000, 410_000);
-            Assert.Equal(1, disk.MeasureCompression());
-
-            disk.Compresses = true;
-            Write(disk, value, 0, 3);
-            Assert.InRange(disk.Bytes, 420_000, 470_000);
+            Assert.InRange(disk.Bytes, 50_000, 120_000);
             disk.Compact([], [], CancellationToken.None);
             Assert.InRange(disk.Bytes, 50_000, 120_000);
             Assert.Equal(disk.Bytes / 400_000.0, disk.MeasureCompression(), tolerance: 0.01);
             Assert.InRange(disk.MeasureRange([1], [3]), disk.Bytes * 0.45, disk.Bytes * 0.55);
         }
 
-        using var reopened = Open(compresses: true);
+        using var reopened = Open();
         Assert.Equal(value, reopened.Find([1]));
         Assert.InRange(reopened.MeasureCompression(), 0.12, 0.3);
     }
@@ -53,7 +47,7 @@ public sealed class CompactionTests : IDisposable
     {
         const int valueBytes = 4096;
         const int count = 5000;
-        using var disk = Open(compresses: true);
+        using var disk = Open();
         disk.ReservedBytes = -100 * GiB;
         WriteMany(prefix: 0, static () => RandomNumberGenerator.GetBytes(valueBytes));
         var bytesBefore = disk.Bytes;
@@ -70,11 +64,10 @@ public sealed class CompactionTests : IDisposable
     }
 
     [Theory]
-    [InlineData("rising", true, 3), InlineData("rising", false, 0)]
-    [InlineData("scattered", true, 0), InlineData("rising below another key", true, 0)]
-    public void Only_keys_above_all_others_get_files_that_stay_out_of_compactions(string keys, bool isUpgradeFinished, int keptFiles)
+    [InlineData("rising", 3), InlineData("scattered", 0), InlineData("rising below another key", 0)]
+    public void Only_keys_above_all_others_get_files_that_stay_out_of_compactions(string keys, int keptFiles)
     {
-        using var disk = Open(compresses: isUpgradeFinished);
+        using var disk = Open();
         var stores = new RecordStores(disk);
         CachedStore[] shards = [stores.Create(), stores.Create(), stores.Create()];
         var value = RandomNumberGenerator.GetBytes(50_000);
@@ -120,7 +113,7 @@ public sealed class CompactionTests : IDisposable
     [Trait("Hazard", "16")]
     public async Task Compactions_stop_being_lazy_when_the_free_space_shrinks()
     {
-        using var disk = Open(compresses: true);
+        using var disk = Open();
         disk.ReservedBytes = -100 * GiB; // As if the disk had that much more space.
         for (var commit = 0; commit < 16; commit++)
         {
@@ -138,7 +131,7 @@ public sealed class CompactionTests : IDisposable
     [Theory]
     [InlineData(false, 57, false), InlineData(false, 58, true), InlineData(true, 29, true), InlineData(true, 28, false)]
     public void Lazy_compactions_need_space_in_proportion_to_the_records(bool wasLazy, int spareGiB, bool isLazy) =>
-        Assert.Equal(isLazy, new RocksSettings(MiB, Compresses: true, wasLazy).ForSpace(spareGiB * GiB, fileBytes: 100 * GiB).IsLazy);
+        Assert.Equal(isLazy, new RocksSettings(MiB, wasLazy).ForSpace(spareGiB * GiB, fileBytes: 100 * GiB).IsLazy);
 
     [Theory]
     [InlineData(48, true), InlineData(140, true), InlineData(150, false)]
@@ -149,14 +142,14 @@ public sealed class CompactionTests : IDisposable
     [InlineData(10, 0, 32), InlineData(10, 1, 192), InlineData(10, 100, 384), InlineData(1000, 1, 256), InlineData(1000, 100, 1024)]
     public void The_first_level_of_lazy_compactions_grows_with_the_records_up_to_a_limit(int cacheMiB, int fileGiB, int levelMiB)
     {
-        var settings = new RocksSettings(cacheMiB * MiB, Compresses: true, IsLazy: true).ForSpace(1000 * GiB, fileGiB * GiB);
+        var settings = new RocksSettings(cacheMiB * MiB, IsLazy: true).ForSpace(1000 * GiB, fileGiB * GiB);
         Assert.Contains(("max_bytes_for_level_base", $"{levelMiB * MiB}"), settings.Changeable);
     }
 
     [Theory]
     [InlineData(1, 200, 1), InlineData(2, 200, 1), InlineData(8, 200, 4), InlineData(64, 200, 8), InlineData(64, 22, 2)]
     public void Compaction_threads_follow_the_cores_and_the_memory(int cores, int cacheMiB, int threads) =>
-        Assert.Equal(threads, new RocksSettings(cacheMiB * MiB, Compresses: true, IsLazy: true) { Cores = cores }.Threads);
+        Assert.Equal(threads, new RocksSettings(cacheMiB * MiB, IsLazy: true) { Cores = cores }.Threads);
 
     [Theory]
     [InlineData(0, 1), InlineData(4607, 1), InlineData(4608, 2), InlineData(5200, 3), InlineData(100_000, 4)]
@@ -181,5 +174,5 @@ public sealed class CompactionTests : IDisposable
     private static void Write(RocksDisk disk, byte[] value, params byte[] keys) =>
         disk.Commit(batch => Array.ForEach(keys, key => batch.Put([key], value)));
 
-    private RocksDisk Open(bool compresses) => new(_folder.FullName, MiB, compresses);
+    private RocksDisk Open() => new(_folder.FullName, MiB);
 }

@@ -21,7 +21,7 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
 
     public void Dispose() => _root.Delete(recursive: true);
 
-    protected override IRecordDisk Open() => new RocksDisk(Folder, 1 << 20, compresses: true);
+    protected override IRecordDisk Open() => new RocksDisk(Folder, 1 << 20);
 
     [Theory, Slow]
     [InlineData("fsync,fdatasync")]
@@ -206,7 +206,7 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
     public async Task A_full_disk_refuses_commits_serves_reads_and_takes_commits_again_once_it_has_space()
     {
         using var small = new SmallDisk(Folder, mebibytes: 32);
-        using var disk = new RocksDisk(Path.Combine(small.SeenFromOutside, "records"), 1 << 20, compresses: true);
+        using var disk = new RocksDisk(Path.Combine(small.SeenFromOutside, "records"), 1 << 20);
         var checkpoints = new NumberedCheckpoints(disk, 10_000);
         Assert.True(Commits() && Commits() && Commits());
         small.Fill(leaveMiB: 0);
@@ -236,7 +236,7 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
     public async Task After_a_compaction_has_filled_the_disk_deleted_records_are_freed_with_less_space_than_their_files_take()
     {
         using var small = new SmallDisk(Folder, mebibytes: 32);
-        using var disk = new RocksDisk(Path.Combine(small.SeenFromOutside, "records"), 1 << 20, compresses: true);
+        using var disk = new RocksDisk(Path.Combine(small.SeenFromOutside, "records"), 1 << 20);
         var value = RandomNumberGenerator.GetBytes(100_000);
         for (var file = 0; file < 4; file++)
         {
@@ -258,7 +258,7 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
     public async Task A_compaction_that_has_filled_the_disk_goes_on_by_itself_once_there_is_space()
     {
         using var small = new SmallDisk(Folder, mebibytes: 48);
-        using var disk = new RocksDisk(Path.Combine(small.SeenFromOutside, "records"), 1 << 20, compresses: true);
+        using var disk = new RocksDisk(Path.Combine(small.SeenFromOutside, "records"), 1 << 20);
         small.Fill(leaveMiB: 24);
         var value = RandomNumberGenerator.GetBytes(100_000);
         for (var file = 0; file < 10; file++)
@@ -398,7 +398,7 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
 
     private static ulong Prepare(string folder)
     {
-        using var disk = new RocksDisk(folder, 1 << 20, compresses: true);
+        using var disk = new RocksDisk(folder, 1 << 20);
         var checkpoints = new NumberedCheckpoints(disk, Keys);
         while (checkpoints.Last < 4)
         {

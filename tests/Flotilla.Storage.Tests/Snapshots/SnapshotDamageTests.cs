@@ -20,7 +20,7 @@ public sealed class SnapshotDamageTests
 
     public SnapshotDamageTests()
     {
-        _info = Small.Write(Small.Open(_disk), 7);
+        _info = Small.Write(_disk, 7);
         _content = _disk.Content(_info.FileName);
     }
 
@@ -41,7 +41,7 @@ public sealed class SnapshotDamageTests
         for (var length = 0; length < _content.Length; length++)
         {
             var disk = With(_content[..length]);
-            var e = Assert.Throws<SnapshotCorruptException>(() => Small.Open(disk));
+            var e = Assert.Throws<SnapshotCorruptException>(() => Small.Find(disk));
             AssertTellsWhatToDo(e, $"truncated at {length}");
         }
     }
@@ -68,9 +68,8 @@ public sealed class SnapshotDamageTests
     {
         byte[] a = [1, 2, 3], b = [4, 5, 6];
         var disk = new SimulatedDisk();
-        var store = Small.Open(disk);
-        var info = Small.Write(store, 7, [a, b, a]);
-        var other = Small.Write(store, 7, [b, a, b]);
+        var info = Small.Write(disk, 7, [a, b, a]);
+        var other = Small.Write(disk, 7, [b, a, b], id: 2);
         var (content, foreign) = (disk.Content(info.FileName), disk.Content(other.FileName));
         const int block = BlockFormat.BlockHeadBytes + 3;
         Range At(int i) => (SnapshotFormat.HeaderBytes + (i * block))..(SnapshotFormat.HeaderBytes + ((i + 1) * block));
@@ -108,7 +107,7 @@ public sealed class SnapshotDamageTests
             disk.SetContent(other.FileName, _content);
             Assert.Contains(
                 "not what its name says",
-                Assert.Throws<SnapshotCorruptException>(() => Small.Open(disk)).Message,
+                Assert.Throws<SnapshotCorruptException>(() => Small.Find(disk)).Message,
                 StringComparison.Ordinal);
         }
     }
@@ -120,20 +119,19 @@ public sealed class SnapshotDamageTests
         BinaryPrimitives.WriteUInt32LittleEndian(content.AsSpan(8), 2);
         BinaryPrimitives.WriteUInt32LittleEndian(content.AsSpan(60), Crc32C.Compute(0, content.AsSpan(0, 60)));
         Assert.Contains(
-            "format 2", Assert.Throws<SnapshotFormatException>(() => Small.Open(With(content))).Message, StringComparison.Ordinal);
+            "format 2", Assert.Throws<SnapshotFormatException>(() => Small.Find(With(content))).Message, StringComparison.Ordinal);
     }
 
     [Fact]
-    public void A_damaged_older_snapshot_harms_nothing_and_goes_with_the_next_retirement()
+    public void A_start_deletes_unfinished_and_older_snapshots_unread_and_leaves_other_files_alone()
     {
-        var store = Small.Open(_disk);
-        var newer = Small.Write(store, 8);
+        var newer = Small.Write(_disk, 8);
         _disk.SetContent(_info.FileName, _content.AsSpan(0, 70));
-        store = Small.Open(_disk);
-        Assert.Equal(newer, store.Latest(Small.G));
-        Small.AssertHolds(store, newer);
-        store.Retire(Small.G);
-        Assert.Equal([newer.FileName], _disk.List());
+        _disk.SetContent(newer.FileName + ".tmp", "cut off"u8);
+        _disk.SetContent(newer.FileName + ".part", "cut off"u8);
+        _disk.SetContent("notes.txt", "mine"u8);
+        Assert.Equal(newer, Small.Find(_disk));
+        Assert.Equal([newer.FileName, "notes.txt"], _disk.List());
     }
 
     [Fact]
@@ -174,27 +172,20 @@ public sealed class SnapshotDamageTests
     }
 
     [Fact]
-    public void The_bytes_of_the_format_are_these()
+    public void A_recorded_file_is_read_and_is_what_these_tests_write()
     {
-        // If this fails, you have changed the format. If you meant to, raise SnapshotFormat.Version, and
-        // document there how old files are read.
-        var disk = new SimulatedDisk();
-        var info = new SnapshotInfo(new GroupId(0x0102030405060708), new LogIndex(9), new Term(4), 0x1122334455667788, 0);
-        var bytes = new byte[SnapshotFormat.HeaderBytes + BlockFormat.BlockHeadBytes + 5 + BlockFormat.FooterBytes];
-        var checksum = SnapshotFormat.WriteHeader(bytes, info);
-        checksum = BlockFormat.WriteBlockHead(bytes.AsSpan(64), "hello"u8, checksum);
-        "hello"u8.CopyTo(bytes.AsSpan(72));
-        BlockFormat.WriteFooter(bytes.AsSpan(77), 1, bytes.Length, checksum);
-        Assert.Equal(
+        const string Name = "0102030405060708-00000000000000000009-00000000000000000004-1122334455667788.snap";
+        var recorded = Convert.FromHexString(
             "464C54534E500D0A010000000000000008070605040302010900000000000000"
-            + "04000000000000008877665544332211000000000000000000000000A780DF60",
-            Convert.ToHexString(bytes.AsSpan(0, 64)));
-        Assert.Equal(
-            "050000001E38B33A68656C6C6F000000001E38B33A01000000000000006D0000000000000000000000AF11A3E8",
-            Convert.ToHexString(bytes.AsSpan(64)));
-        Assert.Equal("0102030405060708-00000000000000000009-00000000000000000004-1122334455667788.snap", info.FileName);
-        disk.SetContent(info.FileName, bytes);
-        Assert.Equal(["hello"u8.ToArray()], Small.Read(Small.Open(disk), info with { Bytes = bytes.Length }));
+            + "04000000000000008877665544332211000000000000000000000000A780DF60"
+            + "050000001E38B33A68656C6C6F000000001E38B33A01000000000000006D0000000000000000000000AF11A3E8");
+        var disk = new SimulatedDisk();
+        disk.SetContent(Name, recorded);
+        Assert.Equal(["hello"u8.ToArray()], Small.Read(disk));
+
+        var written = new SimulatedDisk();
+        _ = Small.Write(written, Small.Find(disk), ["hello"u8.ToArray()]);
+        Assert.Equal(recorded, written.Content(Name));
     }
 
     private SimulatedDisk With(byte[] content)
@@ -212,8 +203,7 @@ public sealed class SnapshotDamageTests
         disk.SetContent(info.FileName, content);
         try
         {
-            var store = Small.Open(disk);
-            _ = Small.Read(store, store.Latest(info.Group)!);
+            _ = Small.Read(disk);
         }
         catch (SnapshotCorruptException e)
         {

@@ -35,8 +35,8 @@ internal sealed class SimulatedDirectory(SimulatedProcess process, SimulatedDisk
 
     public IDirectory Folder(string name) => new SimulatedDirectory(process, Disk, path, NameOf(name));
 
-    public IRecordDisk OpenRecords(bool compresses) =>
-        process.Host.Records = new SimulatedRecordDisk(this) { Compresses = compresses, Shrinks = process.Host.ShrinksRecords };
+    public IRecordDisk OpenRecords() =>
+        process.Host.Records = new SimulatedRecordDisk(this) { Shrinks = process.Host.ShrinksRecords };
 
     public void MoveFolder(string name, string into)
     {

@@ -44,14 +44,11 @@ public sealed class SimulatedRecordDisk : IRecordDisk
     /// <summary>The factor by which <see cref="Bytes"/> pretends that the files have shrunk. They still take their full space.</summary>
     public double Compression { get; set; } = 1;
 
-    /// <summary>Whether <see cref="Compresses"/> really makes the files smaller. That costs time, so only some tests want it.</summary>
+    /// <summary>Whether the files are really compressed. That costs time, so only some tests want it.</summary>
     public bool Shrinks { get; init; }
 
     /// <inheritdoc/>
     public long Bytes => (long)(_fileBytes * Compression);
-
-    /// <inheritdoc/>
-    public bool Compresses { get; set; }
 
     /// <inheritdoc/>
     public long ReservedBytes { get; set; }
@@ -180,7 +177,7 @@ public sealed class SimulatedRecordDisk : IRecordDisk
 
         writer.Write(ChecksumOf(content.ToArray()));
         var (bytes, name) = (content.ToArray(), $"{(_files is [.., var last] ? int.Parse(last[..6], provider: null) + 1 : 1):D6}.sst");
-        if (Shrinks && Compresses)
+        if (Shrinks)
         {
             bytes = Compress(bytes);
             name += CompressedSuffix;

@@ -51,9 +51,6 @@ public class NodeProxy : IAsyncDisposable
     /// <summary>The key of each write through this proxy that has made a new version. A repeated answer adds none.</summary>
     public ConcurrentQueue<string> Applied { get; } = new();
 
-    /// <summary>False hides <c>/batch</c>, as in a release that had no batches yet.</summary>
-    public bool HasBatches { get; set; } = true;
-
     /// <summary>False hides <c>/time</c>, as in release 1.10.0.</summary>
     public bool HasTimeRoute { get; set; } = true;
 
@@ -163,7 +160,6 @@ public class NodeProxy : IAsyncDisposable
     protected virtual Task<HttpAnswer> AnswerAsync(Seen seen) => seen.Path switch
     {
         "/livez" => Task.FromResult(new HttpAnswer(200, [])), // So a test that refuses all else starts no node.
-        "/batch" when !HasBatches => Task.FromResult(HttpAnswer.UnknownRoute),
         "/time" when !HasTimeRoute => Task.FromResult(HttpAnswer.UnknownRoute),
         _ => _cluster.RunAsync(nodes => _cluster.ExchangeAsync(nodes, _node, seen)),
     };
@@ -189,7 +185,7 @@ public class NodeProxy : IAsyncDisposable
         var seen = await ReadAsync(context);
         try
         {
-            if (seen.Path == "/batch" && HasBatches)
+            if (seen.Path == "/batch")
             {
                 var batch = new ProxiedBatch(seen, Decide);
                 await ServeAsync(context, batch.Twist, () => batch.SendAsync(PassOnAsync, NoteSuccess));

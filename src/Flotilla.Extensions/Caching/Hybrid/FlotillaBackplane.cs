@@ -18,9 +18,9 @@ namespace Flotilla.Extensions.Caching.Hybrid;
 /// FusionCache deletes the record for both <c>Remove</c> and <c>Expire</c>, and says only afterwards which it was. So:
 /// <list type="number">
 /// <item>A deletion or an announcement expires the copies at once. Only fail-safe can still use them.</item>
-/// <item>The reason follows as a short-lived record. One under <c>removed/</c> drops the copies; one under <c>expired/</c> keeps them.
-/// Releases up to 1.8.0 ignore both, and drop their copies.</item>
-/// <item>If no reason follows, the copies are dropped: it was a deletion by hand or by such a release, or the reason was lost.</item>
+/// <item>The reason follows as a short-lived record. One under <c>removed/</c> drops the copies; one under <c>expired/</c> keeps
+/// them.</item>
+/// <item>If no reason follows, the copies are dropped: it was a deletion by hand, or the reason was lost.</item>
 /// </list>
 /// </remarks>
 internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDisposable

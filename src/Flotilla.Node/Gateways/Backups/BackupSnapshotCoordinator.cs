@@ -1,6 +1,5 @@
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Network;
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Drivers.Saving;
 using Flotilla.Shards.Requests;
@@ -39,12 +38,6 @@ internal sealed class BackupSnapshotCoordinator(ClusterState cluster, PeerCalls 
     /// <inheritdoc/>
     public async Task<BackupSnapshot> CreateAsync()
     {
-        if (cluster.Table.Shards.Count > 0 && cluster.Level < FormatLevel.Transactions)
-        {
-            return new(ResultCode.NeedsUpgrade, "Until the upgrade is finished no transaction spans shards: "
-                + "read them without a backup snapshot.");
-        }
-
         var deadline = NodeClock.Now.PlusMs(timeout.TotalMilliseconds);
         while (true)
         {

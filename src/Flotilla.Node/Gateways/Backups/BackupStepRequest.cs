@@ -1,5 +1,4 @@
 using Flotilla.Node.Network;
-using Flotilla.Primitives;
 using Flotilla.Topology;
 using Flotilla.Wire.Peers;
 
@@ -41,9 +40,6 @@ internal sealed record BackupStepReply(ChangeCode Code, string? Detail = null, i
 /// <summary>Asks any voter to execute one step of a backup snapshot. <see cref="KeptSnapshots"/> handles it.</summary>
 internal sealed record BackupStepRequest(BackupStep Step, ulong SnapshotId) : IPeerRequest<BackupStepReply>
 {
-    /// <inheritdoc/>
-    public int Level => FormatLevel.Transactions;
-
     /// <summary>Reads a request from the wire. Returns null if the call is not a step of a backup snapshot.</summary>
     public static BackupStepRequest? Decode(in CallRequest call) =>
         call.Change is { } message && Enum.IsDefined((BackupStep)message.Kind) ? new((BackupStep)message.Kind, message.Index) : null;

@@ -1,7 +1,6 @@
 using Flotilla.Calls;
 using Flotilla.Calls.Sessions;
 using Flotilla.Node.Cluster;
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Requests;
@@ -23,7 +22,7 @@ namespace Flotilla.Node.Gateways.Transactions;
 /// <param name="cluster">Says which shard has a key.</param>
 /// <param name="books">Provide the session that identifies a Decide without an idempotency key.</param>
 /// <param name="runner">Runs the calls.</param>
-/// <param name="probes">Knows the format levels of the shards, and which shards may be down.</param>
+/// <param name="probes">Knows the modes of the shards, and which shards may be down.</param>
 internal sealed class Coordinator(ClusterState cluster, SessionBooks books, CallRunner runner, ShardProbes probes)
 {
     private const int AnchorShare = 0;
@@ -64,8 +63,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBooks books, Call
         }
 
         // A merged transaction may be refused because of another write in it. This write then queues again, to run alone.
-        var mayMerge = plan.Shards.TrueForAll(static route => route.Members.Level >= FormatLevel.MergedWrites);
-        var outcome = await RunQueuedAsync(run, plan, mayMerge);
+        var outcome = await RunQueuedAsync(run, plan, mayMerge: true);
         var runsAgain = run.WasMerged && !outcome.Code.MayHaveWritten() && NodeClock.Now < deadline;
         return runsAgain ? await RunQueuedAsync(run, plan, mayMerge: false) : outcome;
     }
@@ -79,7 +77,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBooks books, Call
         Locking locking, Func<bool, Task<T>> read)
     {
         var attempt = Begin(shares[0].Route, born, TransactionAttempt.FirstTimeoutMs);
-        var isInOrder = locking == Locking.InOrder && shares.All(static share => HasReservations(share.Route));
+        var isInOrder = locking == Locking.InOrder;
         attempt = isInOrder ? attempt.AsInOrder() : attempt;
         var pins = new List<Task<Outcome>>();
         foreach (var (route, keys) in shares.OrderBy(static share => share.Route.Shard.Value))
@@ -107,8 +105,6 @@ internal sealed class Coordinator(ClusterState cluster, SessionBooks books, Call
     }
 
     private static Party PartyOf(ShardRoute route) => new(route.Shard, route.Group);
-
-    private static bool HasReservations(ShardRoute route) => route.Members.Level >= FormatLevel.Reservations;
 
     private async ValueTask<Outcome> RunQueuedAsync(Run run, Plan plan, bool mayMerge)
     {
@@ -268,11 +264,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBooks books, Call
             return run.Refused(outage);
         }
 
-        if (!shards.TrueForAll(HasReservations))
-        {
-            run.Locking = Locking.AtOnce;
-        }
-        else if (run.Locking == Locking.InOrder || (run.Locking == Locking.FirstThenRest && holders.Count == 1))
+        if (run.Locking == Locking.InOrder || (run.Locking == Locking.FirstThenRest && holders.Count == 1))
         {
             run.Locking = Locking.InOrder;
             attempt = attempt.AsInOrder();
@@ -292,10 +284,9 @@ internal sealed class Coordinator(ClusterState cluster, SessionBooks books, Call
         return outcome;
     }
 
-    // Whether to send a Recall before any key is locked. The anchor may have a result already, which needs no other shard. Or its format
-    // level may be too low for transactions, and then it could not even abort the parts.
-    private bool MustAskAnchorFirst(Run run) =>
-        run.IsInDoubt || !probes.CapabilitiesOf(Slot.Of(run.Request.Key.Span)).LogSupports(FormatLevel.Transactions);
+    // Whether to send a Recall before any key is locked. The anchor may have a result already, which needs no other shard. Or its mode
+    // may have no transactions, and then it could not even abort the parts.
+    private bool MustAskAnchorFirst(Run run) => run.IsInDoubt || !probes.CapabilitiesOf(Slot.Of(run.Request.Key.Span)).UsesLog;
 
     // Returns the answer of each shard, or null where nothing was sent. The anchor's answer is to a Reserve.
     private async ValueTask<Outcome?[]> LockAsync(Run run, Plan plan, TransactionAttempt attempt)
@@ -323,7 +314,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBooks books, Call
                 : new TransactionStep(StepKind.Prepare, attempt, route.Group, plan.Division.Share(share))
                 {
                     Overwritten = plan.ValuesOf(run.Overwritten, share),
-                    PublishesAtAnchor = plan.Division.Publishes && route.Members.Level >= FormatLevel.LoggedMessages,
+                    PublishesAtAnchor = plan.Division.Publishes,
                 };
             answers[share] = await PrepareAsync(route, step with { IsOneOfSeveral = isOneOfSeveral }, run.Deadline);
         }
@@ -392,7 +383,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBooks books, Call
         var table = cluster.Table;
         var shards = new List<ShardRoute?>();
         var keys = new List<(ReadOnlyMemory<byte> Key, bool Locks)>();
-        var division = Division.Of(in request, ShareOf, lowestLevel: () => shards.Min(static route => route!.Members.Level));
+        var division = Division.Of(in request, ShareOf);
         return shards.Contains(null) ? null : new Plan(table, division, [.. shards.OfType<ShardRoute>()], keys);
 
         int ShareOf(ReadOnlyMemory<byte> key)

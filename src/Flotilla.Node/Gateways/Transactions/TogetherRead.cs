@@ -155,12 +155,6 @@ internal sealed class TogetherRead(
             return answer;
         }
 
-        // A shard with an older release does not report on missing keys, so its rounds can't be compared.
-        if (_lastPages.Exists(static page => page.Absences == 0))
-        {
-            return Refusal(ResultCode.NeedsUpgrade, null);
-        }
-
         var isFirstRound = previousPages.Count == 0;
         if (!isFirstRound && previousPages.Zip(_lastPages, Agree).All(static same => same))
         {

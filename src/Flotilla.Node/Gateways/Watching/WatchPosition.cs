@@ -34,17 +34,14 @@ internal readonly record struct ShardPosition(ShardId Shard, ShardRoute? Route, 
 internal sealed class WatchPosition : WatchMark
 {
     private readonly ulong _clusterId;
-    private readonly bool _cursorNamesGroups;
     private readonly ShardPosition[] _shards;
 
     /// <summary>Creates a position in a cluster.</summary>
     /// <param name="clusterId">The cluster's ID.</param>
-    /// <param name="cursorNamesGroups">Whether all nodes accept a cursor with a digest of the Raft groups.</param>
     /// <param name="shards">At most one position for each shard, in any order. The position takes over the array.</param>
-    public WatchPosition(ulong clusterId, bool cursorNamesGroups, ShardPosition[] shards)
+    public WatchPosition(ulong clusterId, ShardPosition[] shards)
     {
         _clusterId = clusterId;
-        _cursorNamesGroups = cursorNamesGroups;
         _shards = shards;
         _shards.AsSpan().Sort(static (a, b) => a.Shard.CompareTo(b.Shard));
     }
@@ -73,17 +70,17 @@ internal sealed class WatchPosition : WatchMark
         var index = IndexOf(changed.Shard);
         if (index < 0)
         {
-            return new WatchPosition(_clusterId, _cursorNamesGroups, [.. _shards, changed]);
+            return new WatchPosition(_clusterId, [.. _shards, changed]);
         }
 
         ShardPosition[] shards = [.. _shards];
         shards[index] = changed;
-        return new WatchPosition(_clusterId, _cursorNamesGroups, shards);
+        return new WatchPosition(_clusterId, shards);
     }
 
     /// <summary>This position without one shard.</summary>
     public WatchPosition Without(ShardId shard) =>
-        new(_clusterId, _cursorNamesGroups, Array.FindAll(_shards, position => position.Shard != shard));
+        new(_clusterId, Array.FindAll(_shards, position => position.Shard != shard));
 
     /// <summary>The position of a reader that has passed the events before this position, and also those before another one.</summary>
     public WatchPosition Union(WatchPosition other)
@@ -109,7 +106,7 @@ internal sealed class WatchPosition : WatchMark
     private string Encode()
     {
         var positions = Array.ConvertAll(_shards, static position => (position.Shard, position.At));
-        var groups = _cursorNamesGroups ? WatchCursor.GroupsOf(positions, shard => Of(shard).Group) : 0;
+        var groups = WatchCursor.GroupsOf(positions, shard => Of(shard).Group);
         return WatchCursor.Encode(_clusterId, positions, groups);
     }
 

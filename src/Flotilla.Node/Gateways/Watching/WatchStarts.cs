@@ -1,6 +1,5 @@
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Replicas.Loops;
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.State.Watching;
 using Flotilla.Topology;
@@ -106,8 +105,8 @@ internal sealed class WatchStarts(ClusterState cluster, IWatchSources sources, T
     private WatchStart Unserved(ShardRoute route, string lacks) => Refused(
         WatchOutcome.NoQuorum, cluster.WithMissing($"no event was missed, try again: shard {route.Shard} had {lacks}", route));
 
-    private WatchStart At(RoutingTable table, IEnumerable<ShardPosition> shards) =>
-        new(new WatchPosition(table.ClusterId, cursorNamesGroups: cluster.Level >= FormatLevel.CursorGroups, [.. shards]), null);
+    private static WatchStart At(RoutingTable table, IEnumerable<ShardPosition> shards) =>
+        new(new WatchPosition(table.ClusterId, [.. shards]), null);
 
     private WatchStart RefusedWithoutForwarding(ShardRoute remote)
     {

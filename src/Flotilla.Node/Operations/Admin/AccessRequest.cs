@@ -1,4 +1,3 @@
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards;
 using Flotilla.Shards.State;
@@ -14,17 +13,6 @@ namespace Flotilla.Node.Operations.Admin;
 /// </summary>
 internal abstract record AccessRequest : AdminRequest
 {
-    /// <inheritdoc/>
-    public override int Level => FormatLevel.Access;
-
-    /// <summary>The reply of a shard whose format level is still too low for the document, although another shard's level is not.</summary>
-    protected static AdminReply LevelIsBeingRaised { get; } = new(ChangeCode.NotReady, "its format level is being raised: try again");
-
-    /// <inheritdoc/>
-    public override AdminReply RefusalForOldLeader(NodeId leader, Release release) => new(
-        ChangeCode.NeedsUpgrade,
-        $"its leader {leader} runs release {release.Name}, which does not support users: finish the upgrade first (flotilla upgrade)");
-
     /// <summary>
     /// Why this replica can't answer for the document, or not yet; null if it can. If the node knows a newer version than the shard's log,
     /// this method begins to copy that version into the log.
@@ -47,9 +35,9 @@ internal abstract record AccessRequest : AdminRequest
             return new(ChangeCode.NotReady, "another shard keeps the users: try again");
         }
 
-        if (replica.Raft.Level < FormatLevel.Access)
+        if (replica.IsConverting)
         {
-            return gossiped.State.Version == 0 ? null : LevelIsBeingRaised;
+            return new(ChangeCode.NotReady, "its data is being converted: try again");
         }
 
         // The pages that gossip has in a newer version than the log does, as many as fit into one change.
@@ -59,19 +47,11 @@ internal abstract record AccessRequest : AdminRequest
             return null;
         }
 
-        // The document is divided into pages. Below this format level the log can store only page 0.
-        var hasOnePage = replica.Raft.Level < FormatLevel.ManyUsers;
-        if (hasOnePage && missingPages is not [{ Number: 0 }])
-        {
-            return LevelIsBeingRaised;
-        }
-
         // Copy the pages only once this node has caught up with the gossip, because it might not have the newest ones before.
         if (context.Services.Gossip.IsComparedOrAlone)
         {
-            var content = hasOnePage ? missingPages[0].Content : AccessPages.Write(missingPages);
             var versionAfterCopy = replica.Ownership.Access.With(missingPages).Version;
-            _ = replica.Moves.Propose(new ShardLogEntry.SetAccess(versionAfterCopy, content));
+            _ = replica.Moves.Propose(new ShardLogEntry.SetAccess(versionAfterCopy, AccessPages.Write(missingPages)));
         }
 
         return new(ChangeCode.NotReady, $"it takes over version {gossiped.State.Version} of the users: try again");

@@ -2,7 +2,6 @@ using Flotilla.Contracts;
 using Flotilla.Node.Access;
 using Flotilla.Node.Operations.Joining;
 using Flotilla.Node.Replicas.Memory;
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
 using Flotilla.Shards;
@@ -156,11 +155,6 @@ internal record AddMember(NodeId Node, string? Address) : AdminRequest
     /// <summary>Clears the marks that keep placement from giving the node a replica.</summary>
     private AdminReply Admit(Replica replica, ClockReading clock)
     {
-        if (replica.Raft.Level < FormatLevel.Placement)
-        {
-            return AdminReply.LeaderNotReady;
-        }
-
         return replica.ChangeMembers(raft => raft.Welcome(Node, clock.Now)) switch
         {
             ChangeOutcome.AlreadyDone => new(ChangeCode.Done, $"{Node} may have a replica"),
@@ -179,8 +173,4 @@ internal record AddMember(NodeId Node, string? Address) : AdminRequest
 /// <summary>
 /// Like <see cref="AddMember"/>, except that a node with a zone is only admitted: placement then decides which replicas it gets.
 /// </summary>
-internal sealed record AdmitNode(NodeId Node, string? Address) : AddMember(Node, Address)
-{
-    /// <inheritdoc/>
-    public override int Level => FormatLevel.Placement;
-}
+internal sealed record AdmitNode(NodeId Node, string? Address) : AddMember(Node, Address);

@@ -1,7 +1,6 @@
 using Flotilla.Contracts;
 using Flotilla.Node.Access;
 using Flotilla.Node.Cluster;
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Wire.Peers;
 
@@ -30,7 +29,7 @@ internal sealed class AddNode(ClusterState cluster, ShardFanOut shards, FleetSur
             return failure;
         }
 
-        if (choice.Only is not null || cluster.Level < FormatLevel.Placement)
+        if (choice.Only is not null)
         {
             return await shards.FollowAsync(choice, timeout, new AddMember(node, address?.ToString()));
         }

@@ -29,7 +29,7 @@ internal abstract record AdminRequest : IPeerRequest<AdminReply>
     public virtual Receiver Receiver => Receiver.Leader;
 
     /// <inheritdoc/>
-    public virtual int Level => FormatLevel.First;
+    public virtual int Level => FormatLevel.Oldest;
 
     /// <summary>The pauses with which <see cref="AdminClient.FollowAsync"/> repeats the request.</summary>
     public virtual PollInterval PollInterval => new(FirstMs: 50, LongestMs: 500);

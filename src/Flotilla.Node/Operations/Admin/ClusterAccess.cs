@@ -1,5 +1,4 @@
 using Flotilla.Node.Cluster;
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Topology.Access;
 using Flotilla.Wire.Peers;
@@ -25,9 +24,6 @@ internal sealed class ClusterAccess(ClusterState cluster, AdminClient client)
 
     /// <inheritdoc/>
     public AccessState State => cluster.Access.State;
-
-    /// <inheritdoc/>
-    public bool HasPages => cluster.Access.Keeper?.FormatLevel >= FormatLevel.ManyUsers;
 
     /// <inheritdoc/>
     public IReadOnlyList<NodeId> Silent =>
@@ -129,15 +125,13 @@ internal sealed class ClusterAccess(ClusterState cluster, AdminClient client)
     public async Task<bool> ConfirmAsync(Instant deadline)
     {
         var reply = await CallKeeperAsync(new ConfirmAccess());
-        if (reply.Code is not (ChangeCode.Done or ChangeCode.NeedsUpgrade))
+        if (reply.Code != ChangeCode.Done)
         {
             return false;
         }
 
         if (VersionIn(reply) == 0)
         {
-            // No document exists. That is also true if the leader runs an earlier release (NeedsUpgrade), because the log stores no
-            // document before all members can read it.
             cluster.Access.LearnOfNone();
         }
 

@@ -3,7 +3,6 @@ using Flotilla.Node.Access;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Gateways;
 using Flotilla.Node.Network;
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Redis.Notifications;
 using Flotilla.Shards.State.Quotas;
@@ -86,20 +85,15 @@ internal sealed class ClusterChanges : IClusterChanges
         _shards.RunAsync(ShardChoice.All, timeout, (route, end) => new SetRing(version, isPaused).RunAsync(_client, route, end));
 
     /// <inheritdoc/>
-    public Task<ChangeAnswer> PausePlacementAsync(bool isPaused, TimeSpan timeout) => _cluster.Level < FormatLevel.Placement
-        ? Task.FromResult(UserChanges.NeedsUpgrade("healing and balancing"))
-        : _document.PausePlacementAsync(isPaused, timeout);
+    public Task<ChangeAnswer> PausePlacementAsync(bool isPaused, TimeSpan timeout) => _document.PausePlacementAsync(isPaused, timeout);
 
     /// <inheritdoc/>
     public async Task<ChangeAnswer> SetMaintenanceAsync(NodeId node, TimeSpan duration, TimeSpan timeout) =>
-        _cluster.Level < FormatLevel.NodeMaintenance
-            ? UserChanges.NeedsUpgrade("the maintenance of one node")
-            : _preview.RefusalIfUnknown(node) ?? await _document.SetMaintenanceAsync(node.Value, duration, timeout);
+        _preview.RefusalIfUnknown(node) ?? await _document.SetMaintenanceAsync(node.Value, duration, timeout);
 
     /// <inheritdoc/>
-    public Task<ChangeAnswer> SetKeyspaceEventsAsync(KeyEventKinds kinds, TimeSpan timeout) => _cluster.Level < FormatLevel.ReservedChannels
-        ? Task.FromResult(UserChanges.NeedsUpgrade("keyspace notifications"))
-        : _document.SetKeyspaceEventsAsync(kinds, timeout);
+    public Task<ChangeAnswer> SetKeyspaceEventsAsync(KeyEventKinds kinds, TimeSpan timeout) =>
+        _document.SetKeyspaceEventsAsync(kinds, timeout);
 
     /// <inheritdoc/>
     public Task<ChangeAnswer> SetQuotaAsync(string prefix, Quota? quota, TimeSpan timeout) =>

@@ -1,4 +1,3 @@
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards;
 using Flotilla.Shards.Hosting;
@@ -14,9 +13,6 @@ namespace Flotilla.Node.Operations.Admin;
 /// <param name="Directory">The data directory of that node.</param>
 internal sealed record ConfirmRemoval(NodeId Node, Incarnation Directory) : AdminRequest
 {
-    /// <inheritdoc/>
-    public override int Level => FormatLevel.Placement;
-
     /// <inheritdoc/>
     public override async Task<AdminReply> HandleAsync(AdminContext context)
     {

@@ -1,6 +1,5 @@
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Replicas.Loops;
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Topology;
 using Flotilla.Wire.Peers;
@@ -18,9 +17,6 @@ internal sealed record GrantCopy(NodeId Node, Incarnation Directory, int Believe
 {
     /// <inheritdoc/>
     public override Receiver Receiver => Receiver.Node;
-
-    /// <inheritdoc/>
-    public override int Level => FormatLevel.Placement;
 
     /// <inheritdoc/>
     public override async Task<AdminReply> HandleAsync(AdminContext context) =>

@@ -1,4 +1,3 @@
-using Flotilla.Primitives;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Operations.Admin;
@@ -6,9 +5,6 @@ namespace Flotilla.Node.Operations.Admin;
 /// <summary>Tells a shard's leader which records of caches were read at a follower, so that it does not evict them as unused.</summary>
 internal sealed record NoteReads(ReadOnlyMemory<byte> KeyHashes) : AdminRequest
 {
-    /// <inheritdoc/>
-    public override int Level => FormatLevel.Quotas;
-
     /// <inheritdoc/>
     public override Task<AdminReply> HandleAsync(AdminContext context) => context.ReplyOnLoopAsync((replica, _) =>
     {

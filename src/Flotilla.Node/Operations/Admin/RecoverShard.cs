@@ -1,6 +1,5 @@
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Network;
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Raft.Quorum;
 using Flotilla.Shards.Drivers.Recovery;
@@ -183,7 +182,7 @@ internal sealed class RecoverShard(ClusterState cluster, PeerTransport transport
         $"no replica of it is left, so it is retired, and other shards take its {route.Slots.Count} slots. "
         + $"Never start {string.Join(", ", route.Voters)} again with the old data";
 
-    private string Consequences(ShardRoute route, Surveyed[] survivors)
+    private static string Consequences(ShardRoute route, Surveyed[] survivors)
     {
         // A replica that was added just before the loss is excluded too, although the route does not name it yet.
         var best = survivors[0];
@@ -192,7 +191,7 @@ internal sealed class RecoverShard(ClusterState cluster, PeerTransport transport
         var warning = best.Log.Detail is { } text ? $". {text}" : "";
         return $"{best.Node} has the newest log, up to entry {best.Log.LastIndex} of term {best.Log.LastTerm}. "
             + "Writes that were acknowledged later, or in quorum and async by other nodes, are lost. "
-            + (cluster.Level < FormatLevel.Transactions ? "" : "Transactions with other shards may be partly applied: check your data. ")
+            + "Transactions with other shards may be partly applied: check your data. "
             + $"{string.Join(", ", lost)} {(lost.Length == 1 ? "is" : "are")} excluded permanently: "
             + $"to use {(lost.Length == 1 ? "that node" : "those nodes")} again, start with an empty data directory and --join{warning}";
     }
@@ -277,9 +276,6 @@ internal sealed record BecomeOnlyVoter(NodeId Node) : AdminRequest
 {
     /// <inheritdoc/>
     public override Receiver Receiver => Receiver.Replica;
-
-    /// <inheritdoc/>
-    public override int Level => FormatLevel.NamedReleases;
 
     /// <inheritdoc/>
     public override Task<AdminReply> HandleAsync(AdminContext context) => context.ReplyOnLoopAsync((replica, clock) =>

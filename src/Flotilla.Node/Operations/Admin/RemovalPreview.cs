@@ -1,6 +1,5 @@
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Operations.Placement;
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Drivers.Placement;
 using Flotilla.Wire.Peers;
@@ -97,7 +96,7 @@ internal sealed class RemovalPreview(ClusterState cluster, FleetSurvey survey, b
         RemovalEffect.Refused => "refused, since too few of its voters answer and have free space",
         RemovalEffect.FewerCopies => $"{node} leaves, and the shard keeps only {DescribeCopies(forecast)}",
         RemovalEffect.NotNeeded => $"{node} leaves, and the shard keeps {DescribeCopies(forecast)}",
-        _ when atOnce || cluster.Level < FormatLevel.Placement => $"{node} leaves at once, and another node then gets a copy",
+        _ when atOnce => $"{node} leaves at once, and another node then gets a copy",
         _ when !cluster.IsAlive(node) => $"another node gets a copy; {node} does not answer, and leaves at once if it is dead",
         _ => $"another node gets a copy, and then {node} leaves",
     };

@@ -2,7 +2,6 @@ using Flotilla.Node.Cluster;
 using Flotilla.Node.Network;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Memory;
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
 using Flotilla.Raft.Quorum;
@@ -20,7 +19,7 @@ namespace Flotilla.Node.Operations.Admin;
 /// </summary>
 /// <param name="Node">The member.</param>
 /// <param name="Directory">Remove the node only if it is a member with this data directory; none for any directory.</param>
-/// <param name="AtOnce">Do not wait for a successor. Requires format level 9.</param>
+/// <param name="AtOnce">Do not wait for a successor.</param>
 internal sealed record RemoveMember(NodeId Node, Incarnation Directory, bool AtOnce = false) : AdminRequest
 {
     /// <inheritdoc/>
@@ -151,7 +150,7 @@ internal sealed class MemberRemoval(ClusterState cluster, PeerTransport transpor
             return new MemberReply(ChangeCode.UnderWay, $"{id} is being removed", known);
         }
 
-        var canBeDrained = raft.Level >= FormatLevel.Placement && raft.Configuration.IsVoter(id) && !raft.ReplicasDiffer;
+        var canBeDrained = raft.Configuration.IsVoter(id) && !raft.ReplicasDiffer;
         if (waitsForSuccessor && canBeDrained)
         {
             return Drain(local, id, clock);
@@ -181,7 +180,7 @@ internal sealed class MemberRemoval(ClusterState cluster, PeerTransport transpor
     {
         var id = request.Node;
         var directory = request.Directory;
-        var couldGetReplicas = replica.Raft.Level >= FormatLevel.Placement && cluster.ZoneOf(id) is not null;
+        var couldGetReplicas = cluster.ZoneOf(id) is not null;
         var isCurrentDirectory = !directory.IsNone && directory == cluster.DirectoryOf(id);
         var needsRecord = couldGetReplicas && isCurrentDirectory
             && !replica.Raft.CommittedConfiguration.Configuration.Removed.Contains(new RemovedMember(id, directory));

@@ -26,7 +26,7 @@ internal sealed class RemoveNode(ClusterState cluster, AdminClient client, Shard
         }
 
         var warnings = preview.WarningsFor(node, choice, atOnce);
-        var request = new RemoveMember(node, directory, AtOnce: atOnce && cluster.Level >= FormatLevel.Placement);
+        var request = new RemoveMember(node, directory, atOnce);
         var answer = await RunRoundsAsync(request, choice with { HostedOnly = false }, timeout);
         var isFromWholeCluster = choice.Only is null && directory.IsNone;
         if (answer.Code == ChangeCode.Done && isFromWholeCluster && MayGetReplicasAgain(node))
@@ -71,8 +71,7 @@ internal sealed class RemoveNode(ClusterState cluster, AdminClient client, Shard
 
     /// <summary>Placement gives replicas to every node with a zone that no shard has recorded as removed.</summary>
     private bool MayGetReplicasAgain(NodeId node) =>
-        cluster.Level >= FormatLevel.Placement
-        && cluster.ZoneOf(node) is not null
+        cluster.ZoneOf(node) is not null
         && !cluster.Table.Shards.Any(route => route.Members.Contains(node) || route.Members.Removed.Any(member => member.Id == node));
 
     private async Task<ChangeAnswer> RunRoundsAsync(RemoveMember request, ShardChoice choice, TimeSpan timeout)

@@ -19,9 +19,6 @@ internal sealed record RenewVersions(ulong RenewalId, uint Above) : AdminRequest
         "Since the cluster's upgrade is not finished, new versions may be lower than those of a lost cluster that has moved slots. "
         + "Run flotilla upgrade finish, and then flotilla renew-versions.";
 
-    /// <inheritdoc/>
-    public override int Level => FormatLevel.Renewal;
-
     /// <summary>Makes the numbering of record versions jump ahead in all shards.</summary>
     public static async Task<ChangeAnswer> RunAsync(AdminClient client, ShardFanOut shards, int level, uint above, TimeSpan timeout)
     {
@@ -37,11 +34,6 @@ internal sealed record RenewVersions(ulong RenewalId, uint Above) : AdminRequest
     /// <inheritdoc/>
     public override Task<AdminReply> HandleAsync(AdminContext context) => context.ReplyOnLoopAsync((replica, _) =>
     {
-        if (replica.Raft.Level < FormatLevel.Renewal)
-        {
-            return new(ChangeCode.NeedsUpgrade, "its log is still in the format of earlier releases, so its versions may repeat");
-        }
-
         // A shard that was added to an upgraded cluster reaches the cluster's level within a second.
         if (replica.Raft.Level < context.Cluster.Level)
         {

@@ -1,4 +1,3 @@
-using Flotilla.Primitives;
 using Flotilla.Shards;
 using Flotilla.Shards.State;
 using Flotilla.Topology.Access;
@@ -13,31 +12,16 @@ namespace Flotilla.Node.Operations.Admin;
 /// tell whether an earlier request took effect.
 /// </summary>
 /// <param name="BasedOn">The version that the new document was made from.</param>
-/// <param name="Pages">The pages to replace (<see cref="AccessPages"/>). Before format level 6 the document has only one page.</param>
+/// <param name="Pages">The pages to replace (<see cref="AccessPages"/>).</param>
 internal sealed record SetAccess(ulong BasedOn, ReadOnlyMemory<byte> Pages) : AccessRequest
 {
     /// <inheritdoc/>
     public override Task<AdminReply> HandleAsync(AdminContext context) =>
         context.ReplyOnLoopAsync((replica, _) => Refusal(context, replica) ?? Replace(context, replica));
 
-    private bool NeedsSeveralPages() => AccessPages.AreNamedIn(Pages) || Pages.Length > DescriptorCodec.MaxAccess;
-
     private AdminReply Replace(AdminContext context, Replica replica)
     {
         var currentVersion = replica.Ownership.AccessVersion;
-        if (replica.Raft.Level < FormatLevel.Access)
-        {
-            return new AccessReply(
-                ChangeCode.NeedsUpgrade,
-                "its log is still in the format of earlier releases, which don't support users: finish the upgrade first, "
-                    + "with flotilla upgrade finish",
-                currentVersion);
-        }
-
-        if (replica.Raft.Level < FormatLevel.ManyUsers && NeedsSeveralPages())
-        {
-            return LevelIsBeingRaised;
-        }
 
         // A shard without any document may still have to take one over, which this node knows only after an exchange of gossip.
         var mayMissDocument = currentVersion == 0 && !context.Services.Gossip.IsComparedOrAlone;

@@ -1,6 +1,5 @@
 using Flotilla.Node.Access;
 using Flotilla.Node.Cluster;
-using Flotilla.Primitives;
 using Flotilla.Shards.State.Quotas;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
@@ -36,11 +35,6 @@ internal sealed class SetQuota(ClusterState cluster, AdminClient client, ShardFa
     /// <summary>Why a quota can't be set (or removed, if the argument is null); null if it can.</summary>
     private ChangeAnswer? Refusal(Quota? quota)
     {
-        if (cluster.Level < FormatLevel.Quotas)
-        {
-            return UserChanges.NeedsUpgrade("quotas");
-        }
-
         var bypassing = cluster.Table.Shards.FirstOrDefault(static route => route.Facts.Mode is ShardMode.Quorum or ShardMode.Async);
         return quota is null || bypassing is null ? null : new ChangeAnswer(
             ChangeCode.Refused, [],
@@ -53,9 +47,6 @@ internal sealed class SetQuota(ClusterState cluster, AdminClient client, ShardFa
 /// <param name="Version">The request is done once the log has this version of the table.</param>
 internal sealed record FollowQuotas(ulong Version) : AdminRequest
 {
-    /// <inheritdoc/>
-    public override int Level => FormatLevel.Quotas;
-
     /// <inheritdoc/>
     public override Task<AdminReply> HandleAsync(AdminContext context) => context.ReplyOnLoopAsync((replica, _) =>
     {

@@ -1,5 +1,4 @@
 using Flotilla.Node.Cluster;
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards;
 using Flotilla.Shards.State;
@@ -15,9 +14,6 @@ namespace Flotilla.Node.Operations.Admin;
 /// <param name="IsPaused">Whether the shard should stop beginning moves; null to leave that as it is.</param>
 internal sealed record SetRing(int? Version, bool? IsPaused) : AdminRequest
 {
-    /// <inheritdoc/>
-    public override int Level => FormatLevel.Ring;
-
     /// <summary>Makes the change in one shard, and waits until that shard has its slots.</summary>
     public async Task<AdminReply> RunAsync(AdminClient client, ShardRoute route, Instant deadline)
     {
@@ -30,26 +26,12 @@ internal sealed record SetRing(int? Version, bool? IsPaused) : AdminRequest
     }
 
     /// <inheritdoc/>
-    public override AdminReply RefusalForOldLeader(NodeId leader, Release release) => new(
-        ChangeCode.Refused,
-        $"its leader {leader} runs release {release.Name}, "
-            + "which supports only one ring version: finish the upgrade first (flotilla upgrade)");
-
-    /// <inheritdoc/>
     public override Task<AdminReply> HandleAsync(AdminContext context) => context.ReplyOnLoopAsync((replica, _) =>
     {
         var ownership = replica.Ownership;
         if (Version < ownership.RingVersion)
         {
             return new(ChangeCode.Refused, $"its ring is of version {ownership.RingVersion}, and can't be downgraded");
-        }
-
-        if (replica.Raft.Level < FormatLevel.Ring)
-        {
-            return new(
-                ChangeCode.Refused,
-                "its log is still in the format of earlier releases, which support only one ring version: finish the upgrade first, "
-                    + "with flotilla upgrade finish");
         }
 
         var wanted = new ShardLogEntry.SetRing(Version ?? ownership.RingVersion, IsPaused ?? ownership.IsPaused);

@@ -10,10 +10,6 @@ namespace Flotilla.Node.Operations.Admin;
 /// <summary>The first step of <see cref="RecoverShard"/>, which changes nothing: asks a replica for the end of its log.</summary>
 internal sealed record SurveyReplica : AdminRequest
 {
-    private const string VersionsMayRepeat =
-        "Record versions may be reused, since the cluster's upgrade is not finished: afterwards restart programs that hold "
-        + "versions, ETags or watch cursors";
-
     private const string SlotsAreNotRepaired =
         "Since the cluster's upgrade is not finished, slots that have moved lately may lose their owner or get lower versions: "
         + "afterwards run flotilla upgrade finish, flotilla recover --all-shards and flotilla renew-versions";
@@ -22,18 +18,10 @@ internal sealed record SurveyReplica : AdminRequest
     public override Receiver Receiver => Receiver.Replica;
 
     /// <inheritdoc/>
-    public override int Level => FormatLevel.NamedReleases;
-
-    /// <inheritdoc/>
     public override Task<AdminReply> HandleAsync(AdminContext context) => context.ReplyOnLoopAsync((replica, _) =>
     {
         var raft = replica.Raft;
-        var warning = raft.Level switch
-        {
-            < FormatLevel.Recovery => $"{VersionsMayRepeat}. {SlotsAreNotRepaired}",
-            < FormatLevel.SlotRepair => SlotsAreNotRepaired,
-            _ => null,
-        };
+        var warning = raft.Level < FormatLevel.SlotRepair ? SlotsAreNotRepaired : null;
         return new SurveyReply(StateOf(raft, context), raft.Log.LastIndex, raft.Log.LastTerm, warning);
     });
 
@@ -42,18 +30,13 @@ internal sealed record SurveyReplica : AdminRequest
         { MayRecover: false } => SurveyedState.Unusable,
         { IsListening: true } => SurveyedState.Starting,
         { Leader.IsNone: false } => SurveyedState.HasLeader,
-        { Configuration: { IsJoint: true } joint } when LacksMajority(joint, context.Cluster) && !OlderReleaseMayAsk(context) =>
-            SurveyedState.LacksJointMajority,
+        { Configuration: { IsJoint: true } joint } when LacksMajority(joint, context.Cluster) => SurveyedState.LacksJointMajority,
         _ => SurveyedState.Leaderless,
     };
 
     private static bool LacksMajority(Configuration joint, ClusterState cluster) =>
         joint.OldVoters.Count(cluster.IsAlive) < Majority.Of(joint.OldVoters.Count)
         || joint.Voters.Count(cluster.IsAlive) < Majority.Of(joint.Voters.Count);
-
-    // Releases before 1.9.0 do not know the state LacksJointMajority. They would pass over this replica, whose log may be the newest.
-    private static bool OlderReleaseMayAsk(AdminContext context) =>
-        context.Services.Transport.Links.Any(static link => link.Session?.Remote.Release.Newest < FormatLevel.Placement);
 }
 
 /// <summary>The state of a replica, as far as it matters for a recovery.</summary>

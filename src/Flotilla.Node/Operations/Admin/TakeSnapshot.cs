@@ -20,7 +20,7 @@ internal sealed record TakeSnapshot(LogIndex? UpTo) : AdminRequest
     /// <inheritdoc/>
     public override Task<AdminReply> HandleAsync(AdminContext context) => context.ReplyOnLoopAsync((replica, _) =>
     {
-        var saved = replica.Raft.SavedIndex;
+        var saved = replica.Raft.CheckpointIndex;
         var wanted = UpTo ?? replica.LastApplied;
         if (saved >= wanted)
         {
@@ -29,7 +29,7 @@ internal sealed record TakeSnapshot(LogIndex? UpTo) : AdminRequest
 
         if (UpTo is null)
         {
-            replica.Saves.RequestSnapshot();
+            replica.Saves.RequestCheckpoint();
         }
 
         return new SnapshotReply(ChangeCode.UnderWay, $"a snapshot of everything up to entry {wanted} is being written", wanted);

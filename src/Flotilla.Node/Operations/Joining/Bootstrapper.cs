@@ -76,9 +76,9 @@ public sealed class Bootstrapper
     public static GenesisFlags? BootstrapAtOnce(NodeOptions options, Incarnation incarnation)
     {
         var flags = FlagsOf(options);
-        if (flags.Level < FormatLevel.BootstrapIds)
+        if (flags.Level < FormatLevel.Oldest)
         {
-            return flags; // Tests of upgrades begin a cluster as earlier releases do.
+            return flags; // Tests of conversions begin a cluster as earlier releases do.
         }
 
         return flags.Members.Count == 1 && options.BootstrapAfter == TimeSpan.Zero

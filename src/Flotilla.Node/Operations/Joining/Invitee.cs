@@ -84,7 +84,7 @@ public sealed class Invitee
     public static string? ClusterRefusal(JoinAnswer cluster)
     {
         ArgumentNullException.ThrowIfNull(cluster);
-        if (Release.Own.RefusalAt(cluster.Level) is { } refusal)
+        if (Release.Serving.RefusalAt(cluster.Level) is { } refusal)
         {
             return $"this node {refusal}";
         }

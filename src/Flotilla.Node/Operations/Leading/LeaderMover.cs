@@ -68,7 +68,7 @@ internal sealed class LeaderMover : PeriodicTask
     private static string Describe(MoveReason reason) => reason switch
     {
         MoveReason.Busy => "this node is busy",
-        MoveReason.Spread => "a node has --leaders spread or an earlier release",
+        MoveReason.Spread => "a node has --leaders spread",
         _ => "leaders cost less on one node",
     };
 

@@ -74,7 +74,6 @@ internal sealed class StrainMonitor
             StatusProblem.Warning,
             $"{who} is overloaded: {cause}, and requests take {waitMs} ms or more. Look for a hot key, a busy client or a slow script, "
                 + "and for other programs on the machine. If the load is expected, add CPU cores or nodes",
-            // Release 1.9.0 looks for exactly this command: keep it (PinnedPhraseTests).
             ShellLine.Flotilla("hot-keys"))
         { Kind = StatusKinds.Overloaded, Node = who.Id.Value };
     }

@@ -4,7 +4,6 @@ using Flotilla.Node.Cluster;
 using Flotilla.Node.Operations.Meters;
 using Flotilla.Node.Operations.Quotas;
 using Flotilla.Node.Replicas;
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Topology.Gossip;
 using Microsoft.Extensions.Logging;
@@ -154,11 +153,10 @@ internal sealed class DiskReport(
         }
     }
 
-    // Compares this disk's sync time with the median of the other voters of this node's shards, which get the same writes. Earlier releases
-    // do not publish their sync times.
+    // Compares this disk's sync time with the median of the other voters of this node's shards, which get the same writes.
     private bool LooksSlow()
     {
-        if (_syncMs <= SlowMs || cluster.Level < FormatLevel.Placement)
+        if (_syncMs <= SlowMs)
         {
             return false;
         }

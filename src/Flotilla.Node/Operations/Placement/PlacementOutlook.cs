@@ -2,7 +2,6 @@ using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
 using Flotilla.Node.Access;
 using Flotilla.Node.Cluster;
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Drivers.Placement;
 
@@ -70,7 +69,7 @@ internal sealed class PlacementOutlook
         Math.Max(0, _shards.Min(static plan => plan.Shard.SpareVotes)),
         _shards.TrueForAll(plan => _fleet.SurvivesZone(plan.Shard)),
         [.. Steps(), .. Waits()],
-        [.. UnfinishedUpgrade(), .. Unadmitted(), .. Unreplaced(), .. Unrelieved(), .. Surplus(), .. Unspread(), .. Undersized()]);
+        [.. Unadmitted(), .. Unreplaced(), .. Unrelieved(), .. Surplus(), .. Unspread(), .. Undersized()]);
 
     /// <summary>The copies of replicas that are under way, and then those that will probably follow.</summary>
     private IEnumerable<string> Steps()
@@ -117,10 +116,6 @@ internal sealed class PlacementOutlook
         var hasPlacedReplicas = node.Zone is not null && _fleet.CountOf(node.Id) > 0;
         return hasPlacedReplicas && !_survey.Silences.Works(node.Id) && _fleet.AutoBalances && node.Id != _cluster.Self;
     }
-
-    private IEnumerable<string> UnfinishedUpgrade() => _cluster.Level >= FormatLevel.Placement
-        ? []
-        : ["Zones have no effect before the upgrade is finished: flotilla upgrade finish"];
 
     /// <summary>
     /// The nodes that run but have not been added to the cluster. A router reports none: it does not know the initial nodes.

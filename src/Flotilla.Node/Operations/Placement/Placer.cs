@@ -149,16 +149,8 @@ internal sealed class Placer(
             return null;
         }
 
-        var step = PlacementRule.Next(shard.Members, fleet);
-
-        if (!shard.HasSwaps)
-        {
-            // Before the format level with swaps, the only possible step is to add a missing replica.
-            return step is { Reason: PlacementReason.Missing } ? step : null;
-        }
-
-        var mayCopy = shard.Local.Status.Divergence is null && KnowsCluster(shard);
-        return mayCopy ? step : null;
+        var mayCopy = shard.Configuration.Level >= FormatLevel.Oldest && shard.Local.Status.Divergence is null && KnowsCluster(shard);
+        return mayCopy ? PlacementRule.Next(shard.Members, fleet) : null;
     }
 
     // Whether the routing table is known to be current. That takes a gossip exchange with another node that has a replica, and the only
@@ -170,23 +162,18 @@ internal sealed class Placer(
         var learner = new Member(step.To, Suffrage.Learner, fleet.Find(step.To)!.Directory, cluster.Nodes[step.To].Rpc ?? "");
 
         // First the target node must agree. If it refuses this shard outright, it is not asked again for a while.
-        if (shard.HasSwaps)
+        var grant = await RequestGrantAsync(shard, learner, fleet.CountOf(step.To));
+        if (grant == ChangeCode.Refused)
         {
-            var grant = await RequestGrantAsync(shard, learner, fleet.CountOf(step.To));
-            if (grant == ChangeCode.Refused)
-            {
-                _refusals[(step.Shard, step.To)] = NodeClock.Now;
-            }
-
-            if (grant != ChangeCode.Done)
-            {
-                return false;
-            }
+            _refusals[(step.Shard, step.To)] = NodeClock.Now;
         }
 
-        var outcome = await ChangeAsync(shard, (raft, now) => shard.HasSwaps
-            ? raft.BeginCopy(learner, step.From, now)
-            : raft.AddMember(learner.Id, learner.Incarnation, learner.Address, now));
+        if (grant != ChangeCode.Done)
+        {
+            return false;
+        }
+
+        var outcome = await ChangeAsync(shard, (raft, now) => raft.BeginCopy(learner, step.From, now));
         if (outcome == ChangeOutcome.Accepted && step.From.IsNone)
         {
             log.AddsMember(step.Shard, step.To, fleet.Replicas);
@@ -215,8 +202,7 @@ internal sealed class Placer(
     {
         if (shard.Configuration.Find(shard.Configuration.Copy) is not { } learner)
         {
-            // Before the format level with swaps, the configuration does not name the copy. Any learner that answers counts as one.
-            return !shard.HasSwaps && shard.Members.Learners.Except(shard.Members.Silent).Any();
+            return false;
         }
 
         var state = await shard.Local.RunOnLoopAsync(
@@ -320,8 +306,6 @@ internal sealed class Placer(
     private sealed record LedShard(
         ShardRoute Route, HostedReplica Local, Configuration Configuration, bool IsSettled, ShardMembership Members)
     {
-        public bool HasSwaps => Configuration.Level >= FormatLevel.Placement;
-
         public bool WaitsForSuccessor => Members is { Drained.Count: > 0, IsCopying: false };
     }
 }

@@ -4,7 +4,6 @@ using Flotilla.Node.Cluster;
 using Flotilla.Node.Operations.Admin;
 using Flotilla.Node.Replicas;
 using Flotilla.Node.Replicas.Loops;
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Storage.Identity;
 using Flotilla.Topology;
@@ -71,7 +70,7 @@ internal sealed class RemovedReplicas(
 
         // The candidates for deletion: local replicas of shards that, according to gossip, no longer have this node as a member.
         var removed = cluster.Table.Shards
-            .Where(route => route.Members.Level >= FormatLevel.Placement && !route.Members.Contains(cluster.Self))
+            .Where(route => !route.Members.Contains(cluster.Self))
             .Select(static route => (Route: route, Hosted: route.Hosted!))
             .Where(static candidate => candidate.Hosted is not null)
             .ToList();

@@ -3,7 +3,6 @@ using Flotilla.Node.Replicas;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Node.Replicas.Pacing;
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards;
 using Flotilla.Shards.Drivers.Moves;
@@ -199,9 +198,8 @@ internal sealed class ShardController(
         // Writes in the modes quorum and async that are not in the log yet (the overlay) add to the size of a slot.
         var overlayPerSlot = MemoryMonitor.OverlayOf(hosted.Status) / Math.Max(1, hosted.Status.Slots);
 
-        // Each move scans the shard, so a large shard makes few large moves. That needs bookmarks, from which a new leader resumes a move.
-        // Without them, an election would lose all progress of the move.
-        var scansOnce = replica.Moves.IsCostlyToScan && replica.Raft.Level >= FormatLevel.Bookmarks;
+        // Each move scans the shard, so a large shard makes few large moves.
+        var scansOnce = replica.Moves.IsCostlyToScan;
         var shardsWithSlots = view.Shards.Count(static shard => shard.Slots.Count > 0);
         var limits = Limits with
         {

@@ -354,7 +354,6 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
                 "Writes resume automatically");
         }
 
-        // Release 1.9.0 looks for "the disk of node NAME is nearly full" at the start: keep it (PinnedPhraseTests).
         return new Trouble(
             StatusKinds.DiskNearlyFull,
             $"the disk of node {node} is nearly full: it takes no records before there are {MiBRoundedUp(LowBytes + (reserve / 4))} MiB "

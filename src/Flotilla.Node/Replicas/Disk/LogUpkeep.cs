@@ -31,15 +31,12 @@ internal enum Relief
 /// appended again, however many.</item>
 /// <item>On a small disk the log is shorter: at most half as long as the free space, but at least as long as the segments that
 /// every log may have.</item>
-/// <item>With large snapshots the log is longer: half as long as all snapshots together. Every snapshot is written once or twice in the
-/// time in which the log is written once. So snapshots then write at most four times as many bytes as the log.</item>
 /// </list>
 /// </summary>
 /// <param name="segmentBytes">Bytes of a segment.</param>
 /// <param name="bytesPerGroup">Bytes that each group adds to the log's length.</param>
-/// <param name="snapshotBytes">Returns the bytes of all snapshots.</param>
 /// <param name="freeBytes">Returns the free bytes of the disk.</param>
-internal sealed class LogUpkeep(long segmentBytes, long bytesPerGroup, Func<long> snapshotBytes, Func<long> freeBytes)
+internal sealed class LogUpkeep(long segmentBytes, long bytesPerGroup, Func<long> freeBytes)
 {
     /// <summary>How long a group has to free a segment before it is asked again, in milliseconds.</summary>
     public const double TimeoutMs = 5000;
@@ -58,7 +55,7 @@ internal sealed class LogUpkeep(long segmentBytes, long bytesPerGroup, Func<long
     public long TargetBytes(int groups)
     {
         var least = BaseSegments * segmentBytes;
-        var wanted = Math.Max(least + (groups * bytesPerGroup), snapshotBytes() / 2);
+        var wanted = least + (groups * bytesPerGroup);
         return Math.Max(least, Math.Min(wanted, freeBytes() / 2));
     }
 

@@ -33,8 +33,6 @@ internal sealed class EffectBatch(LoopServices services)
             hosted.Replica.Admission.LeaveReadsToLeader();
         }
 
-        // Set for each replica and not once for the pass, because the replica before this one may just have begun a snapshot.
-        hosted.Replica.Saves.OthersWriteSnapshots = services.Snapshots.IsWriting;
         var leaseReadsBefore = hosted.Replica.Raft.LeaseReads;
         var output = hosted.Flush(clock);
         if (hosted.Replica.Raft.LeaseReads > leaseReadsBefore)

@@ -184,7 +184,7 @@ internal sealed partial class HostedReplica : ILocalReplica
             }
 
             // Operators should see these changes at once.
-            var hasNewSnapshot = raft.SavedIndex != _status.SnapshotIndex;
+            var hasNewSnapshot = raft.CheckpointIndex != _status.SnapshotIndex;
             var hasNewQuotas = Replica.Ownership.Quotas.Version != _status.QuotaVersion;
             var hasCaughtUp = _status.IsCatchingUp && raft.InitialCatchUp.IsDone;
             return hasNewSnapshot || hasNewQuotas || hasCaughtUp;
@@ -323,7 +323,7 @@ internal sealed partial class HostedReplica : ILocalReplica
             raft.CommitIndex,
             Replica.LastApplied,
             raft.Log.LastIndex,
-            raft.SavedIndex,
+            raft.CheckpointIndex,
             configuration.Voters,
             configuration.Learners,
             raft.Admitted,

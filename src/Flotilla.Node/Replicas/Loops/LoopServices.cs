@@ -24,7 +24,6 @@ internal readonly record struct LoopLimits(InboxBound Calls, InboxBound Messages
 
 /// <summary>The parts of the node that a shard loop uses.</summary>
 /// <param name="Wal">Writes the log.</param>
-/// <param name="Snapshots">Writes, reads and loads snapshot files.</param>
 /// <param name="Outgoing">Reads the snapshots that leaders here stream to their followers.</param>
 /// <param name="Incoming">Imports the snapshots that followers here receive as streams.</param>
 /// <param name="Records">Reads records, and writes checkpoints.</param>
@@ -33,5 +32,5 @@ internal readonly record struct LoopLimits(InboxBound Calls, InboxBound Messages
 /// <param name="Throttle">Receives the latencies of client requests.</param>
 /// <param name="Host">Everything else that the loop needs from the node.</param>
 internal sealed record LoopServices(
-    WalWriter Wal, SnapshotWorker Snapshots, OutgoingStreams Outgoing, IncomingStreams Incoming, LocalRecords Records, HeardPulses Heard,
+    WalWriter Wal, OutgoingStreams Outgoing, IncomingStreams Incoming, LocalRecords Records, HeardPulses Heard,
     LoopLagMonitor LoopLag, BulkThrottle Throttle, ILoopHost Host);

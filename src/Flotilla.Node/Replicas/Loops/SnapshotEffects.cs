@@ -3,17 +3,13 @@ using Flotilla.Shards.Hosting;
 
 namespace Flotilla.Node.Replicas.Loops;
 
-/// <summary>
-/// Passes a replica's requests for snapshot work to the threads that do it. A snapshot is sent either as a stream, read directly from the
-/// records, or as a file. Called on the replica's loop.
-/// </summary>
+/// <summary>Passes a replica's requests for snapshot streams to the threads that serve them. Called on the replica's loop.</summary>
 internal static class SnapshotEffects
 {
     /// <summary>Whether an effect is about a snapshot. Every effect is named, so a new one does not compile until it has a place.</summary>
     public static bool Includes(Effect effect) => effect switch
     {
         Effect.ReadStream or Effect.CloseStream or Effect.ImportChunk or Effect.EndImport => true,
-        Effect.ReadSnapshot or Effect.StoreSnapshot or Effect.DropSnapshot => true,
 
         // EffectBatch carries these out.
         Effect.Persist or Effect.Send or Effect.Fetch or Effect.DropEntries or Effect.RoleChanged or Effect.ConfigurationChanged => false,
@@ -39,19 +35,10 @@ internal static class SnapshotEffects
             case Effect.EndImport:
                 services.Incoming.End(hosted);
                 break;
-            case Effect.ReadSnapshot read:
-                services.Snapshots.Read(hosted, read);
-                break;
-            case Effect.StoreSnapshot store:
-                services.Snapshots.Store(hosted, store);
-                break;
-            case Effect.DropSnapshot drop:
-                services.Snapshots.Drop(hosted, drop.Snapshot);
-                break;
         }
     }
 
-    /// <summary>Begins the stream or file of a flush. Call it before that flush's checkpoint is written.</summary>
+    /// <summary>Begins the stream of a flush. Call it before that flush's checkpoint is written.</summary>
     public static void Carry(LoopServices services, HostedReplica hosted, ReplicaOutput output)
     {
         if (output.ReplacedStore is { } replaced)
@@ -62,11 +49,6 @@ internal static class SnapshotEffects
         if (output.Stream is { } stream)
         {
             services.Outgoing.Open(hosted, stream);
-        }
-
-        if (output.Image is { } image)
-        {
-            services.Snapshots.Write(hosted, image);
         }
     }
 

@@ -106,28 +106,13 @@ internal sealed class MemoryMonitor : PeriodicTask
     /// How many bytes of records a slot move may bring to a node; unlimited if the node has not reported. Those records are on the disk
     /// twice for a while. Any thread.
     /// </summary>
-    public long FreeSpaceAt(NodeId node) => RecordsThatFitAt(node, UsageAt(node).DiskSpace / 2);
+    public long FreeSpaceAt(NodeId node) => RecordBytesIn(UsageAt(node).DiskSpace / 2);
 
     /// <summary>The bytes of the largest replica that fits at a node; unlimited if the node has not reported. Any thread.</summary>
     public long SpaceForReplicaAt(NodeId node)
     {
         var diskSpace = node == _node ? ReplicaSpace() : _transport.LinkOf(node)?.Session?.Space.ReplicaSpace;
-        return RecordsThatFitAt(node, diskSpace ?? long.MaxValue);
-    }
-
-    private long RecordsThatFitAt(NodeId node, long diskBytes)
-    {
-        var (percent, budget, _) = UsageAt(node);
-        var spaceOnDisk = RecordBytesIn(diskBytes);
-        if (_replicas().Any(static hosted => hosted.Cache.HasCheckpoints))
-        {
-            return spaceOnDisk;
-        }
-
-        // Until an upgrade is finished, no checkpoints write records to the disk. So the records must fit in memory too.
-        var freePercent = Math.Max(0, MemoryLevels.FullPercent - percent);
-        var spaceInMemory = freePercent * (budget / 100);
-        return Math.Min(spaceOnDisk, spaceInMemory);
+        return RecordBytesIn(diskSpace ?? long.MaxValue);
     }
 
     /// <summary>A warning for operators; null while there is enough free memory. Any thread.</summary>
@@ -259,10 +244,6 @@ internal sealed class MemoryMonitor : PeriodicTask
         // Cached records and unwritten changes have their own limits, so they do not count towards the budget. The overlays do.
         var besideRecords = Math.Max(0, _meter.Read() - _replicas().Sum(HeapOfRecords));
         var bytes = MemoryBudget.WithoutBuffers(besideRecords) + _replicas().Sum(static hosted => OverlayOf(hosted.Status));
-
-        // Until an upgrade is finished, all records count, because the earlier release must be able to load them all into memory.
-        var withoutCheckpoints = caches.FindAll(static cache => !cache.HasCheckpoints);
-        bytes += withoutCheckpoints.Sum(static cache => cache.WholeBytes);
         var percent = PercentOf(bytes);
 
         // An idle node never runs a garbage collection by itself, so the garbage of a burst would keep the cache small.
@@ -278,7 +259,7 @@ internal sealed class MemoryMonitor : PeriodicTask
             Cache = caches.Sum(static cache => cache.CachedBytes),
             Unwritten = caches.Sum(static cache => cache.UnwrittenBytes),
             OnDisk = Disk().Bytes,
-            UsableSpace = withoutCheckpoints.Count > 0 ? FreeSpaceAt(_node) : Disk().UsableSpace,
+            UsableSpace = Disk().UsableSpace,
             Lookups = (caches.Sum(static cache => cache.Lookups.Hits), caches.Sum(static cache => cache.Lookups.Misses)),
         };
         return percent;

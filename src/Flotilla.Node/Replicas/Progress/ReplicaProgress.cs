@@ -11,14 +11,12 @@ internal sealed class ReplicaProgress(ShardId shard)
 
     public RetriedWork Checkpoint { get; } = new($"writing a checkpoint of shard {shard}");
 
-    public RetriedWork SnapshotWrite { get; } = new($"writing a snapshot of shard {shard}");
-
     public RetriedWork SnapshotRead { get; } = new($"reading a snapshot of shard {shard}");
 
     public RetriedWork SnapshotImport { get; } = new($"importing a snapshot of shard {shard}");
 
     /// <summary>The stall of each kind of work, or null for those that advance.</summary>
-    public IEnumerable<Stall?> Stalls => [_lackOfMemory, Checkpoint.Stall, SnapshotWrite.Stall, SnapshotRead.Stall, SnapshotImport.Stall];
+    public IEnumerable<Stall?> Stalls => [_lackOfMemory, Checkpoint.Stall, SnapshotRead.Stall, SnapshotImport.Stall];
 
     /// <summary>Call it on the loop, after a flush.</summary>
     public void Note(Replica replica)

@@ -42,9 +42,6 @@ internal sealed class CacheGauge
     /// <inheritdoc cref="Data.Cache.CachedStore.UnwrittenBytes"/>
     public long UnwrittenBytes { get => Volatile.Read(ref field); private set; }
 
-    /// <inheritdoc cref="ReplicaSaves.HasCheckpoints"/>
-    public bool HasCheckpoints { get => Volatile.Read(ref field); private set; }
-
     /// <summary>About how many bytes a checkpoint would write.</summary>
     public long CheckpointBytes { get => Volatile.Read(ref field); private set; }
 
@@ -74,7 +71,6 @@ internal sealed class CacheGauge
         LongBytes = cache.Records.LongBytes;
         SlabBytes = cache.SlabBytes;
         IsWarm = cache.IsWarm;
-        HasCheckpoints = replica.Saves.HasCheckpoints;
         NoteLookups(replica);
         CheckpointBytes = UnwrittenBytes + replica.Saves.HeadBytes;
 

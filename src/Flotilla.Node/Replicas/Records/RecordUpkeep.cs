@@ -139,7 +139,7 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
 
     private void Measure()
     {
-        var compression = stores.Disk.Compresses ? stores.Disk.MeasureCompression() : 1;
+        var compression = stores.Disk.MeasureCompression();
         Volatile.Write(ref _compression, compression);
 
         // The ratio alone overestimates small records, whose overhead is larger in memory than in the files.

@@ -50,12 +50,6 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
     private long _reportsLagUntilUs = long.MinValue;
     private int _waitingCheckpoints;
 
-    /// <summary>
-    /// Makes releases below a format level refuse the data directory, before a checkpoint's head needs that level. Returns false on
-    /// failure.
-    /// </summary>
-    public Func<int, bool> KeepLevel { get; set; } = static _ => true;
-
     /// <summary>The number of commits of checkpoints and deletions so far. Each may leave more garbage on the disk.</summary>
     public long Changes => Volatile.Read(ref _changes);
 
@@ -272,13 +266,6 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
             if (!disk.IsInPlace())
             {
                 // The data directory was deleted or replaced. The node keeps running, so that a backup can still read the open files.
-                return false;
-            }
-
-            var highestFormatLevel = batch.Max(static item => item.Checkpoint.Head?.Level);
-            if (highestFormatLevel is { } level && !KeepLevel(level))
-            {
-                NoteFailure(batch, new IOException("The new format level can't be stored in identity.json."));
                 return false;
             }
 

@@ -72,13 +72,6 @@ internal sealed class StreamImport(HostedReplica hosted, SnapshotMeta snapshot, 
 
     private void BeginFile()
     {
-        // The data directory of a new node still has the level at which its cluster began, and that level may not compress the files.
-        // If the level can't be stored now, the next file tries again.
-        if (_import.Level is { } level)
-        {
-            _ = records.Writer.KeepLevel(level);
-        }
-
         // Nobody knows how well the records compress before they are written. So each file must fit uncompressed, but not the whole rest.
         records.RequireSpace(Store.FileBytes);
         var part = _import.TakePart();

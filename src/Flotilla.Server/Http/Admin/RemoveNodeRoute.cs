@@ -12,7 +12,7 @@ internal static class RemoveNodeRoute
         var removal = Read(form);
         if ((form["dryRun"] ?? form["dry-run"]) is not null)
         {
-            return form.Refuse("The dry run has a route of its own, since earlier releases ignore unknown fields: POST /raft/plan-leave.");
+            return form.Refuse("The dry run has a route of its own: POST /raft/plan-leave.");
         }
 
         return new(removal.Audit, RunAsync) { Node = removal.Node };

@@ -16,7 +16,7 @@ namespace Flotilla.Server.Http.Queues;
 /// </summary>
 internal sealed class QueueReader(IGateway gateway, RequestLimits limits)
 {
-    private const string NoQueues = "Job queues need a shard in mode raft, sync or chain, and release 1.10.0 or later on all nodes.";
+    private const string NoQueues = "Job queues need a shard in mode raft, sync or chain.";
     private const int QueuesPerPage = 100;
     private const int PageBytes = 512 << 10;
 

@@ -1,7 +1,6 @@
 using Flotilla.Machines.Connections;
 using Flotilla.Node;
 using Flotilla.Node.Access;
-using Flotilla.Primitives;
 using Flotilla.Redis;
 using Flotilla.Shards.Requests.Batches;
 using Flotilla.Topology;
@@ -20,16 +19,11 @@ namespace Flotilla.Server.Redis.Clients;
 /// <param name="security">The TLS state of the connection. A client certificate can identify the user.</param>
 internal sealed class ClientState(ServerContext server, ClientEnds ends, ConnectionSecurity security)
 {
-    private const int LevelCheckIntervalMs = 1000;
-
     private static readonly RedisDatabase?[] Numbered =
         [.. Enumerable.Range(0, RedisDatabase.Numbers).Select(static number => RedisDatabase.Named($"{number}"))];
 
     private (string? UserName, RedisDatabase? Database) _userDatabase;
     private RedisDatabase? _selectedByName; // It takes the place of database 0 until the next SELECT.
-    private bool _hasDatabases;
-    private bool _shardsKnowNoTouch;
-    private long _checksLevelsAtMs;
 
     /// <summary>The services and settings of the server.</summary>
     public ServerContext Server => server;
@@ -98,17 +92,6 @@ internal sealed class ClientState(ServerContext server, ClientEnds ends, Connect
     /// <summary>The number of databases that the client can select.</summary>
     public int DatabaseCount => ends.IsCluster ? 1 : RedisDatabase.Numbers;
 
-    /// <summary>Whether the cluster's format level supports databases. Before that upgrade, their key prefixes have no meaning.</summary>
-    public bool HasDatabases
-    {
-        get
-        {
-            // A finished upgrade is never undone, so the status is read only until the answer is true.
-            _hasDatabases = _hasDatabases || Served.Gateway.Status.HasRedisDatabases;
-            return _hasDatabases;
-        }
-    }
-
     /// <summary>
     /// The user's own database; null if the user has none. It is read once for each user, because a later change must not split a
     /// pipeline or a transaction.
@@ -134,23 +117,6 @@ internal sealed class ClientState(ServerContext server, ClientEnds ends, Connect
     /// </summary>
     public bool OrdersSlots => !ends.IsCluster && Database is null;
 
-    // Until an upgrade is finished, a shard would refuse a batch with this flag.
-    private bool ShardsKnowNoTouch
-    {
-        get
-        {
-            // The status is too costly to ask for with every batch.
-            if (!_shardsKnowNoTouch && Machine.Current.NowMs >= _checksLevelsAtMs)
-            {
-                _checksLevelsAtMs = Machine.Current.NowMs + LevelCheckIntervalMs;
-                var shards = Served.Gateway.Status.Shards;
-                _shardsKnowNoTouch = shards.Count > 0 && shards.All(static shard => shard.Level >= FormatLevel.NoTouch);
-            }
-
-            return _shardsKnowNoTouch;
-        }
-    }
-
     /// <summary>The database that a number means for this client; null for the sharded key space.</summary>
     public RedisDatabase? DatabaseOf(int number)
     {
@@ -175,7 +141,7 @@ internal sealed class ClientState(ServerContext server, ClientEnds ends, Connect
 
     /// <summary>The header for a batch of this client's commands, with its database and its protocol.</summary>
     public BatchHead HeadOf(BatchForm form, int replyBytes = RedisBatch.MaxReplyBytes) =>
-        new(form, Prefix, replyBytes, Protocol == 2) { IsNoTouch = IsNoTouch && ShardsKnowNoTouch };
+        new(form, Prefix, replyBytes, Protocol == 2) { IsNoTouch = IsNoTouch };
 
     /// <summary>The slot of a command's keys in the selected database; null if the keys are in several slots.</summary>
     public Slot? SlotOf(CommandSpec entry, RespCommand command)

@@ -1,5 +1,4 @@
 using System.Text;
-using Flotilla.Primitives;
 using Flotilla.Redis.Notifications;
 using Flotilla.Server.Insight;
 using Flotilla.Server.Redis.Clients;
@@ -117,9 +116,9 @@ internal static class ConfigSet
     // know the setting too, since any of them may lead the next write. Returns the error, or null.
     private static async Task<string?> SetEventsAsync(RedisClient client, KeyEventKinds kinds)
     {
-        if (client.Served.Users is not { } document || !client.Served.Gateway.Status.Shards.Any(Publishing.HasReservedChannels))
+        if (client.Served.Users is not { } document)
         {
-            return RedisErrors.NeedsLevel(KeyEventSetting.Name, FormatLevel.ReservedChannels);
+            return $"ERR this process can't change {KeyEventSetting.Name}";
         }
 
         await client.FlushAsync(); // Finished replies must not wait for a shard.

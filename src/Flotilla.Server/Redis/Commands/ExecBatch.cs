@@ -1,6 +1,5 @@
 using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
-using Flotilla.Primitives;
 using Flotilla.Redis;
 using Flotilla.Server.Redis.Clients;
 using Flotilla.Server.Redis.Pipeline;
@@ -43,7 +42,7 @@ internal readonly struct ExecBatch(
         var valueCount = data.Count(static queued => LongReplies.ReturnsValue(queued.Data!, queued.Command));
         var valueBytes = LongReplies.BytesOf(client.Server.Options, valueCount);
         var replyBytes = Math.Min(valueBytes + RequestMemory.Small + (data.Length * ShortReplyBytes), RedisBatch.MaxReplyBytes);
-        var firstHead = writes && CanLimitReplies() ? head with { ReplyBytes = replyBytes } : head;
+        var firstHead = writes ? head with { ReplyBytes = replyBytes } : head;
         var batch = RedisBatch.Of(commands, watched, firstHead);
         var hasMemory = !writes || await client.Memory.TryReserveForWriteAsync(valueBytes);
         var answer = hasMemory
@@ -105,50 +104,23 @@ internal readonly struct ExecBatch(
 
     private NextStep StepAfter(in Answer answer)
     {
-        var request = new RefusedRequest(SentAs.Transaction)
-        {
-            CanListInScripts = slot is { } onlySlot && CapabilitiesOf(onlySlot).LogSupports(FormatLevel.ScriptGuards),
-        };
+        var request = new RefusedRequest(SentAs.Transaction) { CanListInScripts = slot is not null };
         return PipelineRetryPolicy.After(PipelineRetryPolicy.RefusalOf(answer.Result), in request);
     }
 
-    private ShardCapabilities CapabilitiesOf(Slot keySlot) => client.Server.Context.CapabilitiesOf(keySlot);
-
     private BatchHead Head()
     {
-        if (Array.Exists(data, static queued => queued.Script is not null))
+        var head = client.State.HeadOf(BatchForm.Transaction);
+        if (!Array.Exists(data, static queued => queued.Script is not null))
         {
-            return client.State.HeadOf(BatchForm.Transaction) with
-            {
-                Permissions = ScriptRequests.PermissionsOf(client.State),
-                ReportsKeys = slot is { } scriptSlot && ScriptRequests.AsksForKeys(client.State, CapabilitiesOf(scriptSlot)),
-            };
+            return head;
         }
 
-        // During a rolling upgrade, a shard may understand only the batch format of earlier releases.
-        var needsEarlierForm = client.State.Database is null && data.Length <= RedisBatch.MaxCommands
-            && slot is { } onlySlot && !CapabilitiesOf(onlySlot).AcceptsSubBatches;
-        return client.State.HeadOf(needsEarlierForm ? BatchForm.Earlier : BatchForm.Transaction);
-    }
-
-    // Whether the first attempt may limit the size of its replies. A multi-slot transaction may do so only if all its shards support that:
-    // at earlier format levels, a shard would report replies that exceed the limit as a conflict.
-    private bool CanLimitReplies()
-    {
-        if (slot is not null)
+        return head with
         {
-            return true;
-        }
-
-        foreach (var key in data.SelectMany(static queued => queued.Data!.KeysOf(RespArguments.Of(queued.Command))))
-        {
-            if (!CapabilitiesOf(Slot.Of(key.Span)).LogSupports(FormatLevel.EntryLimits))
-            {
-                return false;
-            }
-        }
-
-        return true;
+            Permissions = ScriptRequests.PermissionsOf(client.State),
+            ReportsKeys = slot is not null && client.State.IsTracking,
+        };
     }
 
     // The leader may not know a script. Its text is needed only in the first command that runs it.

@@ -171,7 +171,7 @@ internal static class FlushCommands
     private static List<RedisDatabase?> ToFlush(RedisClient client, bool isAll)
     {
         var state = client.State;
-        var others = Enumerable.Range(0, isAll && state.HasDatabases ? state.DatabaseCount : 0)
+        var others = Enumerable.Range(0, isAll ? state.DatabaseCount : 0)
             .Where(number => number != state.DatabaseNumber)
             .Select(state.DatabaseOf)
             .Where(database => !new Listing(client, database, default, isWrite: true).IsForbidden);

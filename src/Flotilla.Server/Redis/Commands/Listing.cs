@@ -31,10 +31,6 @@ internal sealed class Listing
     /// </summary>
     private const int RecordsBehindDatabase = 16;
 
-    private static readonly ScanAnswer NeedsUpgrade = new(
-        ResultCode.BadRequest, [], null, default, default, null,
-        "Redis databases need format level 8: finish the upgrade first, with flotilla upgrade finish");
-
     private readonly RedisClient _client;
     private readonly ReadOnlyMemory<byte> _databasePrefix; // The database's key prefix; empty for the sharded database.
     private readonly IReadOnlyList<ReadOnlyMemory<byte>> _permittedPrefixes; // Sorted; none is a prefix of another.
@@ -110,18 +106,14 @@ internal sealed class Listing
     /// <summary>Asks the shards for their counts; null if only a listing can tell, as when the client sees only some keys.</summary>
     public async ValueTask<ScanAnswer?> CountAsync()
     {
-        var hasDatabases = _client.State.HasDatabases;
         var seesWholeDatabase = _permittedPrefixes is [var onlyPrefix] && onlyPrefix.Length <= _databasePrefix.Length;
-        if (!seesWholeDatabase || (!IsSharded && !hasDatabases))
+        if (!seesWholeDatabase)
         {
             return null;
         }
 
-        var answer = await _client.Served.Gateway.ScanAsync(
-            EmptyScan with { Counts = true, CountsNoDatabases = hasDatabases }, _client.State.Options with { Slots = Slots });
-
-        // If the upgrade to databases has finished meanwhile, the count may include the records of other databases.
-        return hasDatabases == _client.State.HasDatabases ? answer : null;
+        return await _client.Served.Gateway.ScanAsync(
+            EmptyScan with { Counts = true, CountsNoDatabases = true }, _client.State.Options with { Slots = Slots });
     }
 
     /// <summary>
@@ -168,19 +160,8 @@ internal sealed class Listing
         return Math.Max(0, _permittedPrefixes.Count - 1);
     }
 
-    /// <summary>
-    /// Removes the records of other databases from a page. Call it only after the scan: before, this node may not know the shards, and so
-    /// whether their format level supports databases.
-    /// </summary>
-    private ScanAnswer RestrictToDatabase(ScanAnswer page)
-    {
-        if (!_client.State.HasDatabases)
-        {
-            return IsSharded ? page : NeedsUpgrade;
-        }
-
-        return IsSharded ? WithoutDatabases(page) : page;
-    }
+    /// <summary>Removes the records of other databases from a page.</summary>
+    private ScanAnswer RestrictToDatabase(ScanAnswer page) => IsSharded ? WithoutDatabases(page) : page;
 
     /// <summary>Drops the records of databases. If the page ends within a database, the next page begins after that database.</summary>
     private static ScanAnswer WithoutDatabases(ScanAnswer page) => page with

@@ -43,26 +43,9 @@ internal static class ScriptCommands
         };
     }
 
-    /// <summary>Publishes the messages of a <see cref="ScriptReply"/>, and then writes the script's result to the client.</summary>
-    public static async ValueTask ReplyAsync(RedisClient client, DataCommand variant, RespCommand command, ReadOnlyMemory<byte> reply)
+    /// <summary>Writes the result in a <see cref="ScriptReply"/> to the client.</summary>
+    public static void Reply(RedisClient client, DataCommand variant, RespCommand command, ReadOnlyMemory<byte> reply)
     {
-        Publishing? messages = null;
-        while (ScriptReply.TryTakeMessage(ref reply, out var channel, out var message))
-        {
-            messages ??= new Publishing(client);
-            messages.Add(channel, message);
-            if (!messages.HasCapacity)
-            {
-                _ = await messages.SendAsync();
-                messages = null;
-            }
-        }
-
-        if (messages is not null)
-        {
-            _ = await messages.SendAsync();
-        }
-
         var keys = ScriptReply.TakeKeys(ref reply);
         client.Reply.WriteEncoded(reply.Span);
         client.Tracking.AfterScript(variant, command, keys);

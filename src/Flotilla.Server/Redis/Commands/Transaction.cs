@@ -362,7 +362,7 @@ internal sealed class Transaction
             }
             else if (script is not null)
             {
-                await ScriptCommands.ReplyAsync(client, onReplica!, queued, replies[nextReply++]);
+                ScriptCommands.Reply(client, onReplica!, queued, replies[nextReply++]);
             }
             else if (onReplica is not null)
             {
@@ -385,7 +385,7 @@ internal sealed class Transaction
         RedisClient client, TransactionCommand[] commands, Slot?[] slots, (ReadOnlyMemory<byte> Key, Version Version)[] watched)
     {
         var slot = slots is [var only] ? only : null;
-        if (await TransactionMessages.AttachAsync(client, commands, slot) is { } withMessages)
+        if (await TransactionMessages.AttachAsync(client, commands) is { } withMessages)
         {
             var data = DataOf(withMessages);
             var answer = await new ExecBatch(client, slot, data, watched).ExecuteAsync();

@@ -1,4 +1,3 @@
-using Flotilla.Primitives;
 using Flotilla.Redis;
 using Flotilla.Server.Redis.Clients;
 using Flotilla.Server.Redis.PubSub;
@@ -15,11 +14,11 @@ internal static class TransactionMessages
     /// <summary>Changes the commands that publish, and counts their subscribers.</summary>
     /// <param name="client">The client that sent <c>EXEC</c>.</param>
     /// <param name="commands">All commands of the transaction.</param>
-    /// <param name="slot">The slot of all keys; null if the keys are in several slots.</param>
     /// <returns>A changed copy of the commands; null if there is no message that the log can carry.</returns>
-    public static async ValueTask<TransactionCommand[]?> AttachAsync(RedisClient client, TransactionCommand[] commands, Slot? slot)
+    public static async ValueTask<TransactionCommand[]?> AttachAsync(RedisClient client, TransactionCommand[] commands)
     {
-        if (!Array.Exists(commands, static queued => queued.Entry.Publishes) || !CanBeLogged(client, commands, slot))
+        if (!Array.Exists(commands, static queued => queued.Entry.Publishes)
+            || !Array.Exists(commands, static queued => queued.Data is { IsLogged: true }))
         {
             return null;
         }
@@ -52,19 +51,5 @@ internal static class TransactionMessages
         }
 
         return messages.Count > 0 ? changed : null;
-    }
-
-    private static bool CanBeLogged(RedisClient client, TransactionCommand[] commands, Slot? slot)
-    {
-        var data = Array.FindAll(commands, static queued => queued.Data is not null);
-        if (!Array.Exists(data, static queued => queued.Data!.IsLogged))
-        {
-            return false;
-        }
-
-        // While an upgrade is being finished, the shards reach the format level one by one.
-        var keys = data.SelectMany(static queued => queued.Data!.KeysOf(RespArguments.Of(queued.Command)));
-        var slots = slot is { } onlySlot ? [onlySlot] : keys.Select(static key => Slot.Of(key.Span));
-        return slots.All(one => client.Server.Context.CapabilitiesOf(one).LogSupports(FormatLevel.LoggedMessages));
     }
 }

@@ -6,15 +6,12 @@ using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis.Connection;
 
-/// <summary>Refuses commands that must not be sent to a shard or to the other nodes.</summary>
+/// <summary>Refuses commands that must not be sent to a shard.</summary>
 internal static class DataRefusals
 {
     /// <summary>The error for a command that the cluster cannot execute; null if the command may be sent.</summary>
     public static string? Of(RedisClient client, RedisCommand entry, RespCommand command) =>
-        OfKeys(client, entry, command)
-        ?? OfNewCommand(client, entry, command)
-        ?? OfCopy(client, entry, command)
-        ?? OfShardedMessage(client, entry);
+        OfKeys(client, entry, command) ?? OfNewCommand(client, entry, command) ?? OfCopy(client, entry, command);
 
     // All databases share one key space, so a key of the sharded database that has the prefix of another would name a record there.
     private static string? OfKeys(RedisClient client, RedisCommand entry, RespCommand command)
@@ -44,29 +41,17 @@ internal static class DataRefusals
         return null;
     }
 
-    // SPUBLISH needs a finished upgrade. A node of an earlier release would show its message to the subscribers of patterns.
-    private static string? OfShardedMessage(RedisClient client, RedisCommand entry)
-    {
-        if (entry.Name != "spublish" || client.IsLoading)
-        {
-            return null;
-        }
-
-        var isUpgraded = client.Served.Gateway.Status.Shards.Any(Publishing.HasReservedChannels);
-        return isUpgraded ? null : RedisErrors.NeedsLevel(entry.Name, FormatLevel.ReservedChannels);
-    }
-
     // Refuses a command that is newer than its shard's format level. A leader of an earlier release does not know the command, and would
     // refuse the whole batch, including the other commands in it.
     private static string? OfNewCommand(RedisClient client, RedisCommand entry, RespCommand command)
     {
-        if (entry.Data is not { Level: > FormatLevel.Collections } data || client.State.SlotOf(entry, command) is not { } slot)
+        if (entry.Data is not { Level: > FormatLevel.Oldest } data || client.State.SlotOf(entry, command) is not { } slot)
         {
             return null;
         }
 
         var shard = client.Server.Context.CapabilitiesOf(slot);
-        return shard.AcceptsSubBatches && shard.Level < data.Level ? RedisErrors.NeedsLevel(entry.Name, data.Level) : null;
+        return shard.UsesLog && shard.Level < data.Level ? RedisErrors.NeedsLevel(entry.Name, data.Level) : null;
     }
 
     private static string? OfCopy(RedisClient client, RedisCommand entry, RespCommand command)

@@ -1,4 +1,3 @@
-using Flotilla.Primitives;
 using Flotilla.Redis;
 using Flotilla.Server.Redis.Clients;
 using Flotilla.Wire.Resp;
@@ -36,12 +35,11 @@ internal static class Patterns
                 continue;
             }
 
-            // A transaction goes through the log. Below this format level, a replica may match the pattern without counting its steps.
+            // A transaction needs the log.
             var isInShardedTransaction = entry.Data is not null && client is { Transaction.IsOpen: true, State.Database: null };
-            if (isInShardedTransaction
-                && !client.Server.Context.CapabilitiesOf(client.State.SlotOf(entry, command)!.Value).LogSupports(FormatLevel.Collections))
+            if (isInShardedTransaction && !client.Server.Context.CapabilitiesOf(client.State.SlotOf(entry, command)!.Value).UsesLog)
             {
-                return "ERR HSCAN with MATCH is not allowed inside a transaction during an upgrade, or in mode quorum or async";
+                return "ERR HSCAN with MATCH is not allowed inside a transaction in mode quorum or async";
             }
 
             if (command[i].Length - Glob.PrefixOf(command[i]).Length > MaxBytes)

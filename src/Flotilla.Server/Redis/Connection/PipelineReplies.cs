@@ -119,7 +119,8 @@ internal sealed class PipelineReplies(RedisClient client, CommandPipeline pipeli
     {
         if (command.Data.IsScript)
         {
-            return ScriptCommands.ReplyAsync(client, command.Data, command.Command, command.Reply);
+            ScriptCommands.Reply(client, command.Data, command.Command, command.Reply);
+            return ValueTask.CompletedTask;
         }
 
         if (!command.IsValue)

@@ -1,6 +1,5 @@
 using Flotilla.Contracts;
 using Flotilla.Node;
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Topology;
 
@@ -43,9 +42,7 @@ internal sealed class MasterChoice(Slot? database)
         var master = candidates.Count > 0 ? candidates[0] : GuessMaster(order);
         _master = master?.Node ?? default;
 
-        // Nodes of release 1.9.0 announce no Sentinel port, and list no other Sentinels. So all nodes list none until the upgrade is done.
-        var listsSentinels = status.Shards.Any(static shard => shard.Level >= FormatLevel.SentinelLists);
-        var sentinels = status.Nodes.Where(node => listsSentinels && node.RespSentinel is not null && node.Node != status.Node);
+        var sentinels = status.Nodes.Where(node => node.RespSentinel is not null && node.Node != status.Node);
         var replicas = status.Nodes.Where(node => node.RespReplica is not null && node.Node != _master);
         return new SentinelState(
             MasterMap.IdOf(status, status.Node),

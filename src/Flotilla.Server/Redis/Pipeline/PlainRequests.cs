@@ -1,5 +1,4 @@
 using Flotilla.Node;
-using Flotilla.Primitives;
 using Flotilla.Redis;
 using Flotilla.Server.Redis.Clients;
 using Flotilla.Shards.Requests;
@@ -12,9 +11,8 @@ namespace Flotilla.Server.Redis.Pipeline;
 /// <summary>
 /// Translates Redis commands into plain requests: the gets, puts and deletes that the other protocols use. Usually Redis commands travel to
 /// a shard unchanged, in a sub-batch. Plain requests are used in two cases.
-/// <para>A shard in the mode quorum or async, or below <see cref="FormatLevel.RedisDatabases"/>, accepts no sub-batches. A read then
-/// fetches its records, and runs on this node. For any other shard, only a single GET, SET or DEL is sent as a plain request, which has
-/// exactly the same meaning and copies no large value.</para>
+/// <para>A shard in the mode quorum or async accepts no sub-batches. A read then fetches its records, and runs on this node. For any other
+/// shard, only a single GET, SET or DEL is sent as a plain request, which has exactly the same meaning and copies no large value.</para>
 /// </summary>
 internal static class PlainRequests
 {
@@ -25,17 +23,14 @@ internal static class PlainRequests
     private static readonly byte[] Zero = ":0\r\n"u8.ToArray();
     private static readonly byte[] One = ":1\r\n"u8.ToArray();
 
-    /// <summary>
-    /// Whether a command can be sent as a plain request even to a shard that accepts no sub-batches. Such shards have no databases, and
-    /// support only the commands of the first release with a Redis port.
-    /// </summary>
-    public static bool CanExpress(ClientState client, DataCommand command) => client.Database is null && IsOfFirstRelease(command);
+    /// <summary>Whether a command can be sent to a shard that accepts no sub-batches. Such shards have no databases.</summary>
+    public static bool CanExpress(ClientState client, DataCommand command) => client.Database is null && command.WorksWithoutLog;
 
     /// <summary>The plain request for a command that has a request of its own; null if the command must be sent as a sub-batch.</summary>
     public static Command? Of(ClientState client, ShardCapabilities shard, in QueuedCommand command)
     {
         var isPlain = command.Dispatch == DispatchKind.Plain;
-        if (!isPlain && (!shard.AcceptsSubBatches || !IsOfFirstRelease(command.Data)))
+        if (!isPlain && (!shard.UsesLog || !command.Data.WorksWithoutLog))
         {
             return null; // A shard that accepts no sub-batches refuses the request, and its refusal explains why.
         }
@@ -58,9 +53,9 @@ internal static class PlainRequests
         }
 
         var hasUsualSizes = command.Dispatch == DispatchKind.SubBatch || client.HasUsualSizes(in command);
-        var write = hasUsualSizes ? WriteOf(in command, key, mayIncrement: !shard.LogSupports(FormatLevel.RedisCommands)) : null;
+        var write = hasUsualSizes ? WriteOf(in command, key, mayIncrement: !shard.UsesLog) : null;
 
-        // A write that must be plain, but has no plain form, is sent as a batch in the format of earlier releases.
+        // A write that must be plain, but has no plain form, is sent as a batch. The refusal of the shard then names its mode.
         return write is null && isPlain ? RedisBatch.Of([command.Arguments()], []) : write;
     }
 
@@ -132,8 +127,6 @@ internal static class PlainRequests
         return command;
     }
 
-    private static bool IsOfFirstRelease(DataCommand command) => command.Level == FormatLevel.RedisCommands;
-
     private static void TakeValue(ref QueuedCommand command, in Answer answer)
     {
         var (code, version, value) = answer.Result;
@@ -161,8 +154,8 @@ internal static class PlainRequests
         }
     }
 
-    // Null if no plain write has the same meaning. A plain increment can't report why it failed, so it is used only for shards whose
-    // logs can't hold Redis commands.
+    // Null if no plain write has the same meaning. A plain increment can't report why it failed, so it is used only for shards that
+    // do not use their logs.
     private static Command? WriteOf(in QueuedCommand command, ReadOnlyMemory<byte> key, bool mayIncrement) => command.Data.Name switch
     {
         "set" => PutOf(in command, key),

@@ -91,7 +91,7 @@ internal struct QueuedCommand(CommandEntry entry, RespCommand command)
 
     /// <summary>
     /// True if the command can't share a round with other commands. Among the plain commands, these are the ones that fetch whole records:
-    /// commands with several keys or a pattern, and TTL commands, because a get in earlier releases returns no expiry.
+    /// commands with several keys or a pattern, and TTL commands.
     /// </summary>
     public readonly bool RunsByItself => Dispatch switch
     {

@@ -25,7 +25,7 @@ internal readonly record struct RefusedRequest(SentAs SentAs)
     /// <summary>True if the command has a key in a shard with a leaderless mode, where no command with several keys is atomic.</summary>
     public bool IsLeaderless { get; init; }
 
-    /// <summary>True if the transaction has one slot, and the shard's format level lets scripts list a large database.</summary>
+    /// <summary>True if the transaction has one slot, so that scripts can list a large database for it.</summary>
     public bool CanListInScripts { get; init; }
 }
 

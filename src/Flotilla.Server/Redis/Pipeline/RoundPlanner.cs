@@ -72,7 +72,7 @@ internal sealed class RoundPlanner(ClientState client, IShardDirectory shards, I
         }
 
         var isKeyOfSplitRead = command is { SplitAt: > 0, Data.Joining: Joining.Values };
-        if (isKeyOfSplitRead || (PlainRequests.CanExpress(client, command.Data) && !shards.CapabilitiesOf(command.Slot).AcceptsSubBatches))
+        if (isKeyOfSplitRead || (PlainRequests.CanExpress(client, command.Data) && !shards.CapabilitiesOf(command.Slot).UsesLog))
         {
             return DispatchKind.Plain;
         }
@@ -225,7 +225,7 @@ internal sealed class RoundPlanner(ClientState client, IShardDirectory shards, I
         }
 
         var arePartsOfOneRead = !command.Data.IsWrite && earlier[0].Equals(command[0]); // This compares the buffers, not their bytes.
-        return arePartsOfOneRead || !shards.CapabilitiesOf(command.Slot).AcceptsSubBatches;
+        return arePartsOfOneRead || !shards.CapabilitiesOf(command.Slot).UsesLog;
     }
 
     private bool MayJoin(ReadOnlySpan<QueuedCommand> commands, in SubBatch subBatch, in QueuedCommand command) =>
@@ -347,7 +347,7 @@ internal sealed class RoundPlanner(ClientState client, IShardDirectory shards, I
         {
             Start = subBatch.Start,
             Permissions = subBatch.HasScripts ? ScriptRequests.PermissionsOf(client) : default,
-            ReportsKeys = subBatch.HasScripts && ScriptRequests.AsksForKeys(client, shards.CapabilitiesOf(first.Slot)),
+            ReportsKeys = subBatch.HasScripts && client.IsTracking,
         };
         return RedisBatch.Of(subBatch.Commands ?? [first.Arguments()], [], head);
     }

@@ -1,7 +1,6 @@
 using System.Text;
 using Flotilla.Node;
 using Flotilla.Node.Access;
-using Flotilla.Primitives;
 using Flotilla.Redis;
 using Flotilla.Scripts;
 using Flotilla.Server.Redis.Clients;
@@ -30,10 +29,6 @@ internal static class ScriptRequests
     /// <summary>Wraps one command in a script that runs it and returns its reply.</summary>
     public static ReadOnlyMemory<byte>[] Around(DataCommand command, ReadOnlyMemory<byte>[] arguments) =>
         [command.IsWrite ? Eval : EvalReadOnly, "return redis.pcall(unpack(ARGV))"u8.ToArray(), "0"u8.ToArray(), .. arguments];
-
-    /// <summary>Whether a shard's leader is to report the <see cref="ScriptKeys"/> of a client's scripts.</summary>
-    public static bool AsksForKeys(ClientState client, ShardCapabilities shard) =>
-        client.IsTracking && shard.LogSupports(FormatLevel.ScriptKeys);
 
     /// <summary>The <see cref="ScriptPermissions"/> that limit what a client's scripts may access; empty if nothing limits them.</summary>
     public static ReadOnlyMemory<byte> PermissionsOf(ClientState client)

@@ -1,6 +1,5 @@
 using Flotilla.Machines.Sockets;
 using Flotilla.Node;
-using Flotilla.Primitives;
 using Flotilla.Redis;
 using Flotilla.Server.Redis.Clients;
 using Flotilla.Wire.Resp;
@@ -33,9 +32,6 @@ internal sealed class Publishing(RedisClient client)
 
     /// <summary>True if more messages may be queued. The queue is bounded, because other publishers wait while it is delivered.</summary>
     public bool HasCapacity => _messages.Count < MaxMessages && _bytes < MaxBytes && _work < MaxWorkOnEventLoop / 2;
-
-    /// <summary>Whether a shard has reached the format level for reserved channels, which implies that all nodes support them.</summary>
-    public static bool HasReservedChannels(ShardStatus shard) => shard.Level >= FormatLevel.ReservedChannels;
 
     /// <summary>Executes one <c>PUBLISH</c> or <c>SPUBLISH</c> outside a pipeline.</summary>
     public static ValueTask RunAsync(RedisClient client, RespCommand command)

@@ -185,5 +185,5 @@ internal sealed class QuotaEnforcer(ReplicaContext context, WritePath path, Quot
 
     // Any client may claim that its write is a retry. So only a retry flag in a node's session is trusted, or a stored result.
     private bool IsRetry(in Command command) =>
-        command.WriteIdentity is WriteIdentity.InSession { IsRetry: true } || Machine.TryRecall(in command, outlived: false, out _);
+        command.WriteIdentity is WriteIdentity.InSession { IsRetry: true } || Machine.TryRecall(in command, out _);
 }

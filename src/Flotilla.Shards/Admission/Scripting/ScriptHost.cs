@@ -18,8 +18,7 @@ namespace Flotilla.Shards.Admission.Scripting;
 /// Executes the Redis commands that one Lua script calls (<c>redis.call</c>), after checking permissions and limits.
 /// <para>Only the leader runs a script, on uncommitted changes that are discarded afterwards. What goes into the log is the script's
 /// <em>trace</em> (<see cref="ScriptTrace"/>): the commands that have changed records, and the reply. This class collects the trace, and
-/// every replica replays it. A <em>guard</em> lets replicas check that the slot is still as the script saw it. Older format levels have no
-/// guards, so there the trace also contains the reads, and a digest of all replies.</para>
+/// every replica replays it. A <em>guard</em> lets replicas check that the slot is still as the script saw it.</para>
 /// </summary>
 internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOptions options) : IScriptHost
 {
@@ -67,8 +66,8 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     /// <summary>The size of the batch without this script's trace, in bytes.</summary>
     public required int OtherLoggedBytes { get; init; }
 
-    /// <summary>Lists keys at the leader alone. Null if the batch has no guard, so that replicas must repeat all commands.</summary>
-    public required ScriptListing? Listing { get; init; }
+    /// <summary>Lists keys at the leader alone.</summary>
+    public required ScriptListing Listing { get; init; }
 
     /// <summary>Asks for the subscribers of a channel.</summary>
     public required Func<ReadOnlyMemory<byte>, SubscriberCount> CountSubscribers { get; init; }
@@ -82,7 +81,7 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     public Pause? Pause => _pausingCommand?.Current;
 
     /// <inheritdoc/>
-    public long LastSteps => _work + (Listing?.Work ?? 0);
+    public long LastSteps => _work + Listing.Work;
 
     /// <summary>The <see cref="Work"/> of the commands in the trace, which each replica will repeat.</summary>
     public long TracedWork { get; private set; }
@@ -91,10 +90,10 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     public long HeldBytes => MemoryOf(changes) + (2L * TraceBytes);
 
     /// <summary>
-    /// The bytes of the trace that do not count towards <see cref="MaxLoggedBytes"/>. A message takes more space as a command than it did
-    /// in the reply at earlier format levels, and that must not stop a script which fitted there.
+    /// The bytes of the trace that do not count towards <see cref="MaxLoggedBytes"/>. Only a message's channel and text count, and
+    /// not the command around them.
     /// </summary>
-    public int UncountedBytes => records.Level >= FormatLevel.LoggedMessages ? _publishedMessages * BytesAroundMessage : 0;
+    public int UncountedBytes => _publishedMessages * BytesAroundMessage;
 
     /// <summary>Why the script must be stopped; null if it need not.</summary>
     public string? Exceeded
@@ -126,15 +125,13 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
                 return "there is no room for its writes";
             }
 
-            return _exceededLimit ?? Listing?.Exceeded;
+            return _exceededLimit ?? Listing.Exceeded;
         }
     }
 
     private int TraceBytes => ScriptTrace.FrameBytes + _tracedCalls.Length + _reply.Length;
 
-    private bool HasGuard => Listing is not null;
-
-    private bool LogsReads => !HasGuard || options.AuditsScripts;
+    private bool LogsReads => options.AuditsScripts;
 
     /// <summary>The approximate memory of uncommitted changes.</summary>
     public static long MemoryOf(ChangeSet changes) => changes.Bytes + ((long)changes.Count * BytesPerChange);
@@ -147,7 +144,7 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     {
         reply = default;
         _work = 0;
-        Listing?.Work = 0;
+        Listing.Work = 0;
         var found = ScriptCommands.Find(command[0].Span);
         var isUnsupported = found is null && ScriptCommands.IsMissing(command[0]);
         _unsupportedCommand = isUnsupported ? Encoding.ASCII.GetString(command[0].Span) : null;
@@ -217,8 +214,8 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     // Runs a command of the interpreter, and notes it for the trace. False if it has requested records from the disk.
     private bool TryRun(in ScriptCall call)
     {
-        // A guarded trace omits the reads, which may draw random numbers too. So each call notes how many were drawn before it.
-        var randomsDrawnBefore = HasGuard ? records.Picks : 0;
+        // The trace omits the reads, which may draw random numbers too. So each call notes how many were drawn before it.
+        var randomsDrawnBefore = records.Picks;
         var hasRun = records.TryRun(call);
         _work += records.LastWork;
         if (!hasRun)
@@ -255,7 +252,6 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     private IEnumerable<Pause>? AsPausingCommand(ScriptCall call, bool usesReply) => call.Command.Name switch
     {
         "publish" or "spublish" => Publish(ScriptCommands.ChannelOf(call.Command, call.Arguments), call.Arguments[2], usesReply),
-        _ when Listing is null => null, // Without a guard, replicas repeat each of the following commands as it is.
         "del" or "unlink" when call.Arguments.Length > 2 => Delete(call.Command, call.Arguments[1..]),
         "flushdb" => FlushDatabase(call.Arguments),
         "scan" => Listing.Scan(call.Arguments),
@@ -267,15 +263,7 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     // The message is sent after the commit. Other nodes are queried only if the script uses the subscriber count.
     private IEnumerable<Pause> Publish(ReadOnlyMemory<byte> channel, ReadOnlyMemory<byte> message, bool usesReply)
     {
-        if (records.Level >= FormatLevel.LoggedMessages)
-        {
-            _ = TryRun(new ScriptCall(DataCommand.Publish, DataCommand.ArgumentsToPublish(channel, message), IsResp2: true));
-        }
-        else
-        {
-            ScriptReply.AddMessage(_reply, channel.Span, message.Span);
-        }
-
+        _ = TryRun(new ScriptCall(DataCommand.Publish, DataCommand.ArgumentsToPublish(channel, message), IsResp2: true));
         _publishedMessages++;
         var count = usesReply && options.Channels is not null ? CountSubscribers(channel) : null;
         while (count is { Answer: null })
@@ -320,7 +308,7 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
 
         // If the list is truncated, deleting its keys exceeds a limit, which stops the script.
         var keys = new List<ReadOnlyMemory<byte>>();
-        foreach (var pause in Listing!.List(keys, MaxChanges, MaxLoggedBytes))
+        foreach (var pause in Listing.List(keys, MaxChanges, MaxLoggedBytes))
         {
             yield return pause;
         }

@@ -1,4 +1,3 @@
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Admission.Writes;
 using Flotilla.Shards.Hosting;
@@ -75,7 +74,7 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
     public Verdict Admit(in PendingWrite write)
     {
         var command = write.Parsed;
-        var isScript = command is { Step: null, Redis.Head.HasScripts: true } && Raft.Level >= FormatLevel.Collections;
+        var isScript = command is { Step: null, Redis.Head.HasScripts: true };
         if (!isScript && _openRounds.Any)
         {
             // The open rounds of these slots don't know this write, so they can't be continued.

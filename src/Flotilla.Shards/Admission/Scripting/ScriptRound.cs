@@ -104,9 +104,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     public BusyCause? Outdated { get; private set; }
 
     /// <summary>Whether later scripts may run in this round before its batches are applied.</summary>
-    public bool MayContinue => HasGuards && !IsOver;
-
-    private bool HasGuards => _marks.Count > 0;
+    public bool MayContinue => _marks.Count > 0 && !IsOver;
 
     /// <summary>Prepares the round for scripts that arrived after its batches were passed on.</summary>
     public ScriptRound Reopen()
@@ -129,13 +127,13 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
         Result = command;
         Refusal = null;
         TracedWork = 0;
-        if (machine.SlotRefusal(slot, stale: false) is not null || machine.TryRecall(in command, outlived: false, out _))
+        if (machine.SlotRefusal(slot, stale: false) is not null || machine.TryRecall(in command, out _))
         {
             yield break; // Applying the entry yields the refusal or the stored result.
         }
 
         _batchCount++;
-        if (_batchCount == 1 && machine.Level >= FormatLevel.ScriptGuards)
+        if (_batchCount == 1)
         {
             _nextMark = machine.Guards.MarkOf(slot);
             _marks.Add(_nextMark);
@@ -183,11 +181,6 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     // Why the batch's guard would fail when the batch is applied, so that running it further is pointless. Null if it may still pass.
     private BusyCause? CauseToGiveUp(Workspace records)
     {
-        if (!HasGuards)
-        {
-            return null;
-        }
-
         var nowMs = Math.Max(machine.Guards.Holds.TimeOf(records.Slot), records.NowMs);
         var isOvertaken = !_marks.Contains(machine.Guards.MarkOf(records.Slot));
         if (isOvertaken || machine.SlotRefusal(records.Slot, stale: false) is not null || _earliestExpiryMs <= nowMs)
@@ -270,7 +263,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             yield break;
         }
 
-        var head = batch.Head with { Permissions = default, ReportsKeys = false, Guard = HasGuards ? NextGuard(records) : null };
+        var head = batch.Head with { Permissions = default, ReportsKeys = false, Guard = NextGuard(records) };
         Result = Result with { Value = RedisBatchCodec.Encode(head, loggedCommands, batch.Watched) };
     }
 
@@ -347,7 +340,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             CountSubscribers = CountSubscribers,
             MaxLoggedBytes = MaxLoggedBytes,
             OtherLoggedBytes = ErrorBytes + otherBytes,
-            Listing = HasGuards ? new ScriptListing(machine, _changes, records, Cursors) : null,
+            Listing = new ScriptListing(machine, _changes, records, Cursors),
             KeyCollector = head.ReportsKeys ? new ScriptKeyCollector(call.Command.KeysOf(arguments)) : null,
         };
         var run = new ScriptRun(engine, script, host, arguments.AsMemory(FirstKeyAt), call.Command.KeysAmong(arguments).Count)

@@ -1,4 +1,3 @@
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Apply;
 using Flotilla.Shards.Hosting;
@@ -18,14 +17,10 @@ namespace Flotilla.Shards.Admission.Writes;
 /// <list type="number">
 /// <item>Writes to one slot keep their order: while one waits here, the later ones queue behind it, whatever their work.</item>
 /// <item>A round has one write at least. Once it is full, the next one begins when the whole log up to it is applied.</item>
-/// <item>Below <see cref="FormatLevel.WholeTransactions"/>, a Redis batch that may be truncated begins a round. All earlier writes to its
-/// slot are applied then. So its records show whether it will run to its end, and otherwise it is refused.</item>
-/// <item>A transaction that watches a missing key also waits for the earlier writes to its slots (<see cref="MissingKeys"/>). Such
+/// <item>A transaction that watches a missing key waits for the earlier writes to its slots (<see cref="MissingKeys"/>). Such
 /// transactions share a round if their slots differ.</item>
 /// <item>A batch whose records are on disk waits until their sizes are known. Every replica needs them all in memory at once, so it is
 /// refused if they are too large. In the log it would crash the nodes again at each start.</item>
-/// <item>Below <see cref="FormatLevel.EntryLimits"/> an entry has no budget. So it ends after a batch that may copy a collection, however
-/// small that collection is now.</item>
 /// </list>
 /// </remarks>
 internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : ReplicaPart(context), IWriteStage
@@ -61,7 +56,7 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
     public EntryLimits Limits { get; private set; } = context.Options.Limits.For(long.MaxValue, replicas: 1);
 
     /// <summary>The most bytes of a Redis batch in the log.</summary>
-    public int MaxLoggedBytes => Raft.Level >= FormatLevel.LargeBatches ? LargeBatch.MaxBytesFor(_maxBatchBytes) : RedisBatch.MaxBytes;
+    public int MaxLoggedBytes => LargeBatch.MaxBytesFor(_maxBatchBytes);
 
     // Whether the present round takes another write, or is applied, so that the next round can begin.
     private bool HasRoundSpace => _roundWork < MaxRoundWork || _roundEnd <= LastApplied;
@@ -69,9 +64,6 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
     private long MaxRoundWork => (long)FlushesPerRound * Options.ApplyBytesPerFlush;
 
     private long HeavyWork => Math.Max(1, Options.ApplyBytesPerFlush / HeavyPerFlush);
-
-    // Below the format level RecordsOnDisk all records fit into memory.
-    private long MaxNamedBytes => Raft.Level >= FormatLevel.RecordsOnDisk ? _maxBatchBytes : long.MaxValue;
 
     private bool IsAllApplied => !path.Proposals.HasGathered && LastApplied >= Raft.Log.LastIndex;
 
@@ -97,24 +89,20 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
         if (command.Redis is { Head.Guard: null } and ({ IsLarge: true } or { Publishes: true }))
         {
             var batchBytes = (command.Step?.Share ?? command.Command).Value.Length;
-            var maxBytes = LargeBatch.MaxBytesFor(_maxBatchBytes);
-            if (batchBytes > maxBytes)
+            if (batchBytes > MaxLoggedBytes)
             {
-                return new Verdict.Refuse(ExceededLimit.Refusal(ExceededLimit.IsTooLongFor(maxBytes)));
+                return new Verdict.Refuse(ExceededLimit.Refusal(ExceededLimit.IsTooLongFor(MaxLoggedBytes)));
             }
         }
 
         var work = WorkOf(in command, write.Script);
-        var mayBeTruncated = Raft.Level == FormatLevel.RedisCommands && command.Redis is { Commands.Count: > 1 } batch
-            && RedisBatchCost.MayBeCut(batch, Machine.Records, Options.MaxValueBytes);
         var watchesMissing = command.Redis is { Watched.Count: > 0 } && command.Redis.WatchedMissingKeys.Any();
 
         // Once the light writes that are not proposed yet add up to a whole round, any further work counts as heavy.
         var isHeavy = work >= HeavyWork || (work > 0 && _lightWork >= MaxRoundWork);
-        var mustBeginRound = mayBeTruncated || watchesMissing; // Rules 3 and 4.
-        var mustWait = isHeavy || mustBeginRound
-            || !IsKnownToFit(in command) // Rule 5.
-            || EndsEntry(in command) // Rule 6.
+        var mustWait = isHeavy
+            || watchesMissing // Rule 3.
+            || !IsKnownToFit(in command) // Rule 4.
             || MustQueueBehindOthers(in command); // Rule 1.
         if (!mustWait)
         {
@@ -128,7 +116,7 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
             return Verdict.QueueFull;
         }
 
-        var waiter = new Waiter(write) { MayBeCut = mayBeTruncated, WatchesMissing = watchesMissing };
+        var waiter = new Waiter(write) { WatchesMissing = watchesMissing };
         _queue.Enqueue(waiter);
         foreach (var slot in waiter.Slots)
         {
@@ -156,16 +144,13 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
             var estimatedWork = WorkOf(next.Parsed, next.Script);
             var readingWork = Work.OfRecords(next.NamedBytes, TypicalArguments);
             _roundWork += Math.Max(HeavyWork, Math.Max(estimatedWork, readingWork));
-            if (RefusalOf(next) is { } refusal)
+            if (next.NamedBytes > _maxBatchBytes)
             {
-                path.Refuse(next, refusal);
-                continue;
+                path.Refuse(next, CommandResult.Of(new Reason.TooManyRecords(_maxBatchBytes)));
             }
-
-            path.Pass(this, next);
-            if (EndsEntry(next.Parsed))
+            else
             {
-                path.Proposals.EndEntry();
+                path.Pass(this, next);
             }
         }
     }
@@ -208,7 +193,7 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
     {
         // Its records are measured only now, since earlier writes may have made them longer.
         first.Named ??= RecordsToMeasure(first.Parsed);
-        if (first.Named is { } named && !named.TryMeasure(Machine.Store, MaxNamedBytes))
+        if (first.Named is { } named && !named.TryMeasure(Machine.Store, _maxBatchBytes))
         {
             _awaitsRecords = true;
             return false;
@@ -219,7 +204,7 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
         // This write must see all earlier writes to its slots applied. So the present round is declared full, and the write begins the next
         // one. That round also comes after the light writes that have arrived before any of the other waiting writes.
         var mayFollowUnapplied = !IsAllApplied && (!first.HasAwaitedRound || _slotsOfRound.Overlaps(first.Slots));
-        if ((first.MayBeCut || first.WatchesMissing) && mayFollowUnapplied)
+        if (first.WatchesMissing && mayFollowUnapplied)
         {
             foreach (var waiter in _queue)
             {
@@ -231,7 +216,7 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
         }
 
         // A write whose records are too large will be refused, so its watched keys need no check.
-        var mustCheckMissingKeys = first.WatchesMissing && first.NamedBytes <= MaxNamedBytes;
+        var mustCheckMissingKeys = first.WatchesMissing && first.NamedBytes <= _maxBatchBytes;
         _awaitsRecords = mustCheckMissingKeys && !TryCheckMissingKeys(first);
         return !_awaitsRecords;
     }
@@ -254,30 +239,6 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
         return true;
     }
 
-    private CommandResult? RefusalOf(Waiter waiter)
-    {
-        if (waiter.NamedBytes > MaxNamedBytes)
-        {
-            return CommandResult.Of(new Reason.TooManyRecords(_maxBatchBytes));
-        }
-
-        if (!waiter.MayBeCut || Raft.Level >= FormatLevel.WholeTransactions)
-        {
-            return null;
-        }
-
-        // The records of a slot that is still arriving may be incomplete.
-        if (Machine.SlotRefusal(waiter.Slots[0], stale: false) is { } slotRefusal)
-        {
-            return slotRefusal;
-        }
-
-        // A batch that has run only gets its stored result.
-        var isTruncated = !Machine.TryRecall(waiter.Command, outlived: false, out _)
-            && RedisBatchCost.MayBeCut(waiter.Parsed.Redis!, Machine.Records, unknownBytes: 0);
-        return isTruncated ? CommandResult.Of(ResultCode.NeedsUpgrade) : null;
-    }
-
     private long WorkOf(in ParsedCommand command, ScriptRequest? script)
     {
         if (command.Redis is { } batch)
@@ -291,9 +252,6 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
     private bool MustQueueBehindOthers(in ParsedCommand command) =>
         _queue.Count > 0 && command.Command.NamesKey && (command.Step is not null || Holds(command.Slot));
 
-    private bool EndsEntry(in ParsedCommand command) =>
-        command.Redis is { } batch && Raft.Level < FormatLevel.EntryLimits && RedisBatchCost.Copies(batch);
-
     private bool IsKnownToFit(in ParsedCommand command)
     {
         if (RecordsToMeasure(in command) is not { } named)
@@ -301,7 +259,7 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
             return true;
         }
 
-        return named.TryMeasure(Machine.Store, MaxNamedBytes) && named.Bytes <= MaxNamedBytes;
+        return named.TryMeasure(Machine.Store, _maxBatchBytes) && named.Bytes <= _maxBatchBytes;
     }
 
     // Null if the sizes of its records do not matter.
@@ -330,8 +288,6 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
     private sealed class Waiter(PendingWrite write) : HeldWrite(write, write.Deadline)
     {
         public Slot[] Slots { get; } = write.Parsed.Slots();
-
-        public required bool MayBeCut { get; init; }
 
         public required bool WatchesMissing { get; init; }
 

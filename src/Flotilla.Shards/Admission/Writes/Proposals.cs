@@ -56,8 +56,8 @@ internal sealed class Proposals(ReplicaOptions options)
     /// <summary>The writes that their entries have postponed, in their order. The next flush must admit them again.</summary>
     public Queue<PendingWrite> Postponed { get; } = new();
 
-    /// <summary>The limits for the next entries; null while the format level allows none.</summary>
-    public EntryLimits? Limits { get; set; }
+    /// <summary>The limits for the next entries.</summary>
+    public EntryLimits Limits { get; set; } = EntryLimits.Default;
 
     /// <summary>A lower bound for the earliest deadline of the waiting writes.</summary>
     public Instant EarliestDeadline { get; private set; } = Instant.Never;

@@ -11,18 +11,11 @@ namespace Flotilla.Shards.Admission.Writes;
 
 /// <summary>
 /// Estimates what a batch of Redis commands will cost when it is applied, from the records that the leader has now. The leader uses the
-/// estimates before it proposes the batch, to throttle expensive batches and to refuse those that would be truncated.
+/// estimates before it proposes the batch, to throttle expensive batches.
 /// </summary>
 internal static class RedisBatchCost
 {
-    private const int LengthBytes = 4;
-    private const int HashHeadBytes = 24;
-    private const int IntegerBytes = 20;
-    private const int FractionBytes = 400;
     private const int BytesPerWork = 2; // So many bytes of a collection that is read and written again make one unit of work.
-
-    /// <summary>Whether a command of a batch may copy a whole collection.</summary>
-    public static bool Copies(DecodedBatch batch) => batch.Expanded.Any(static call => call.Command.Copies);
 
     /// <summary>Estimates the <see cref="Work"/> of a batch, in addition to its bytes in the log.</summary>
     /// <param name="batch">The batch.</param>
@@ -64,69 +57,6 @@ internal static class RedisBatchCost
         }
 
         return work;
-    }
-
-    /// <summary>
-    /// Whether a batch may be truncated by <see cref="EntryLimits.BatchBytes"/>, if its log is below
-    /// <see cref="FormatLevel.WholeTransactions"/>. There every write counts with its whole value. There are no false negatives.
-    /// </summary>
-    /// <param name="batch">The batch.</param>
-    /// <param name="records">The records.</param>
-    /// <param name="unknownBytes">The longest value that a record may get before the batch runs; 0 if none will change.</param>
-    public static bool MayBeCut(DecodedBatch batch, IRecordView records, int unknownBytes)
-    {
-        // This adds up the most bytes that the commands can write. `sizes` has the longest value that each key may have so far. The last
-        // command is skipped, because the limit is checked before each command, and so can only stop later ones.
-        var sizes = new SortedDictionary<ReadOnlyMemory<byte>, long>(BytewiseOrder.Instance);
-        var written = 0L;
-        var writes = batch.Commands.SkipLast(1).Where(static call => call.Command is { IsWrite: true, Level: FormatLevel.RedisCommands });
-        foreach (var (command, arguments) in writes)
-        {
-            // The bytes that the command writes, and the longest value that it can leave behind.
-            long added = NumberBytesOf(command);
-            var longest = added;
-            var keys = command.KeysAmong(arguments);
-            for (var at = 1; at < arguments.Length; at++)
-            {
-                var bytes = keys.Contains(at) ? 0 : LengthBytes + arguments[at].Length;
-                added += bytes;
-                longest = Math.Max(longest, bytes);
-            }
-
-            if (!command.Flags.HasFlag(DataFlags.Overwrites))
-            {
-                // The command changes an existing value, which is then written again as a whole.
-                var longestExisting = command.KeysOf(arguments).Max(SizeOf);
-                var longestCreated = Math.Max(HashHeadBytes, OffsetOf(command, arguments));
-                added += Math.Max(longestExisting, longestCreated);
-                longest = added;
-            }
-
-            written += added;
-            foreach (var key in command.KeysOf(arguments))
-            {
-                sizes[key] = Math.Max(SizeOf(key), longest);
-            }
-        }
-
-        return written > EntryLimits.Unnamed.BatchBytes;
-
-        // A record that is not in memory counts with the longest possible value.
-        long SizeOf(ReadOnlyMemory<byte> key) =>
-            sizes.TryGetValue(key, out var size) ? size : Math.Max(unknownBytes, BytesOf(key, records) ?? ReplicaOptions.LongestValueBytes);
-    }
-
-    // The longest text of the number that an increment writes; 0 for other commands.
-    private static int NumberBytesOf(DataCommand command)
-    {
-        if (command.Name.EndsWith("float", StringComparison.Ordinal))
-        {
-            return FractionBytes;
-        }
-
-        var isIncrement = command.Name.Contains("incr", StringComparison.Ordinal)
-            || command.Name.StartsWith("decr", StringComparison.Ordinal);
-        return isIncrement ? IntegerBytes : 0;
     }
 
     // The work of reading all elements of a collection; 0 if the record is not in memory, or is no collection.

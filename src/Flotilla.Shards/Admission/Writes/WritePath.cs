@@ -125,7 +125,7 @@ internal sealed class WritePath : ReplicaPart
     {
         Proposals.IsBehind = isBehind;
         Proposals.HeldBy = heldBy;
-        Proposals.Limits = Raft.Level >= FormatLevel.EntryLimits ? Heavy.Limits : null;
+        Proposals.Limits = Heavy.Limits;
         AdmitPostponed();
         foreach (var stage in _stages)
         {
@@ -281,20 +281,12 @@ internal sealed class WritePath : ReplicaPart
     /// </summary>
     private CommandResult? Recall(in Command command)
     {
-        if (command.WriteIdentity is not WriteIdentity.ByKey { IsRetry: true }
-            || !Machine.TryRecall(in command, outlived: true, out var known))
+        if (command.WriteIdentity is not WriteIdentity.ByKey { IsRetry: true } || !Machine.TryRecall(in command, out var known))
         {
             return null;
         }
 
         var isStoredByAll = !Ownership.NeedsAllInSync || (!Machine.IsPaused && _modes.HeldByAll >= LastApplied);
-        if (isStoredByAll && Machine.KnowsVersionOf(in command))
-        {
-            return known;
-        }
-
-        // The result may only be known because it has outlived its idempotency key, which a jump of the log time has ended (Lifetimes). The
-        // log would then not find it, so the retry must not go there. NotLeader makes the gateway try again.
-        return Machine.TryRecall(in command, outlived: false, out _) ? null : CommandResult.Of(ResultCode.NotLeader);
+        return isStoredByAll && Machine.KnowsVersionOf(in command) ? known : null;
     }
 }

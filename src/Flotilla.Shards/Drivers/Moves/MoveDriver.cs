@@ -150,7 +150,7 @@ public sealed class MoveDriver
         }
 
         var clock = new ShardClock(StampMs, machine.Ownership.Time.OffsetMs);
-        _target.Clock = machine.Level >= FormatLevel.AgreedTime ? clock : null;
+        _target.Clock = clock;
         _target.Step(machine, now, allowance, output);
         var earliestDeadline = Instant.Never;
         var allowanceLeft = allowance; // The moves share this. The purge gets the full allowance, since moves may wait for it.

@@ -86,7 +86,7 @@ public sealed class ReplicaMoves : ReplicaPart
     /// what <see cref="MissedMoves"/> and <see cref="SlotRepair"/> return; the replica proposes all others itself.
     /// </summary>
     /// <returns>
-    /// False if this replica does not lead, or if its log can't contain the step yet (<see cref="FormatLevel.Ring"/>).
+    /// False if this replica does not lead, or if its log can't contain the step yet.
     /// <see cref="Ownership"/> shows whether the step had an effect; repeat the request if not. While a register epoch
     /// runs, the request ends the epoch instead. Only SetAccess is proposed during epochs too.
     /// </returns>
@@ -114,6 +114,11 @@ public sealed class ReplicaMoves : ReplicaPart
     public void Receive(MoveMessage message)
     {
         ArgumentNullException.ThrowIfNull(message);
+        if (Context.IsConverting)
+        {
+            return; // The sender repeats the message.
+        }
+
         if (Machine.Epochs.State.IsRunning && NeedsLogEntry(message))
         {
             _epochs.WishForLog();
@@ -184,15 +189,8 @@ public sealed class ReplicaMoves : ReplicaPart
         return hasProposed;
     }
 
-    private bool LogCanContain(ShardLogEntry step) => step switch
-    {
-        ShardLogEntry.SetRing => Raft.Level >= FormatLevel.Ring,
-        ShardLogEntry.SetAccess => Raft.Level >= FormatLevel.Access,
-        ShardLogEntry.Renew => Raft.Level >= FormatLevel.Renewal,
-        ShardLogEntry.Yield => Raft.Level >= FormatLevel.Recovery,
-        ShardLogEntry.RecoveryStep => Raft.Level >= FormatLevel.SlotRepair,
-        _ => true,
-    };
+    private bool LogCanContain(ShardLogEntry step) =>
+        !Context.IsConverting && (step is not ShardLogEntry.RecoveryStep || Raft.Level >= FormatLevel.SlotRepair);
 
     // Whether a step can't be proposed now. Such a step is dropped, and requested again later.
     private bool MustWait(ShardLogEntry step, bool checkpointsLag) => step switch
@@ -206,22 +204,15 @@ public sealed class ReplicaMoves : ReplicaPart
         // While the replicas have diverged, a move would keep the leader's data, and delete the data of the other replicas.
         ShardLogEntry.Begin or ShardLogEntry.Freeze => Raft.ReplicasDiffer,
 
-        // The log can't contain the chunk yet. During an upgrade, the source may reach a newer format level first.
-        ShardLogEntry.Stage stage => Raft.Level < FormatLevel.Newest && Chunk.LevelOf(stage.Items) > Raft.Level,
         ShardLogEntry.Purge => checkpointsLag,
 
         // The Accept would advance the log time, so records here would expire early. The source's next attempt compares the times again.
-        ShardLogEntry.Accept accept => Machine.Level >= FormatLevel.AgreedTime && accept.LogTimeMs > _host.StampMs + ShardTime.StepMs,
+        ShardLogEntry.Accept accept => accept.LogTimeMs > _host.StampMs + ShardTime.StepMs,
         _ => false,
     };
 
     private bool ProposeNow(ShardLogEntry step, ClockReading clock)
     {
-        if (Raft.Level < FormatLevel.Renewal && step is ShardLogEntry.Accept accept)
-        {
-            step = accept with { Renewal = default }; // Versions may repeat, as after any recovery below this format level.
-        }
-
         if (step is ShardLogEntry.Freeze freeze && Ownership.OutgoingByBegin.TryGetValue(freeze.Move, out var move))
         {
             Drain(move.Slots.Slots, Now);

@@ -1,4 +1,3 @@
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Hosting.Moves;
 using Flotilla.Shards.State;
@@ -176,7 +175,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
 
         if (Copy is { } copy && copy.Rounds.TakeBookmark(copy.Sent, copy.Acknowledged) is { } bookmark)
         {
-            ProposeBookmark(bookmark, machine, output);
+            output.Steps.Add(bookmark);
         }
     }
 
@@ -267,8 +266,8 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
         var isFrozen = move.Phase == OutgoingPhase.Frozen;
         switch (_state)
         {
-            case Offering { Staged: not null } when machine.Level >= FormatLevel.AgreedTime && _targetClock is null:
-                // The answer lacks the target's clock, which the copy needs. Offer again: the target soon reaches this format level.
+            case Offering { Staged: not null } when _targetClock is null:
+                // The copy needs the target's clock. A new shard that 1.10.0 leads reports it only after some moments, so offer again.
                 _state = new Offering();
                 break;
             case Offering { Staged: { } staged }:
@@ -322,7 +321,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
 
     private Sending BeginCopy(IReadOnlyList<UInt128> staged, OutgoingMove move, StateMachine machine, Instant now, MoveOutput output)
     {
-        var content = new MoveContent(machine.Store, move.Slots, ShardClock.ShiftMs(_offeredAtMs ?? 0, Clock, _targetClock));
+        var content = new MoveContent(machine.Store, move.Slots, ShardClock.ShiftMs(_offeredAtMs ?? 0, Clock, _targetClock!.Value));
         var copy = new Copy(content, new MoveRounds(options, id.Begin, content, now));
         if (staged.Count != move.Slots.Count || staged.All(static digest => digest == 0))
         {
@@ -340,17 +339,9 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
         }
 
         // The slots that differ will be reset, which makes earlier bookmarks wrong. This empty bookmark replaces them.
-        ProposeBookmark(new ShardLogEntry.Bookmark(id.Begin, Through: LogIndex.Zero, From: default), machine, output);
+        output.Steps.Add(new ShardLogEntry.Bookmark(id.Begin, Through: LogIndex.Zero, From: default));
         content.Compare();
         return new Comparing(copy, staged);
-    }
-
-    private static void ProposeBookmark(ShardLogEntry.Bookmark bookmark, StateMachine machine, MoveOutput output)
-    {
-        if (machine.Level >= FormatLevel.Bookmarks)
-        {
-            output.Steps.Add(bookmark);
-        }
     }
 
     private void CatchUp(CatchingUp round, StateMachine machine, Instant now)
@@ -386,7 +377,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
             var decide = new MoveMessage.Decide(id, shard, _attempt, copy.Sent, copy.Content.Digest(frozenAtMs), frozenAtMs)
             {
                 Renewal = machine.Renewal with { EventsFrom = 0 },
-                ReachedWallMs = _targetClock is null ? 0 : machine.Ownership.Time.ReachedMs(move.FrozenTimeMs),
+                ReachedWallMs = machine.Ownership.Time.ReachedMs(move.FrozenTimeMs),
             };
             output.Messages.Add((move.TargetShard, move.Target, decide));
             _state = new Deciding(copy, requested + 1);

@@ -31,8 +31,8 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
     /// <summary>Whether this shard's nodes have memory and disk space for more records.</summary>
     public bool HasMemory { get; set; } = true;
 
-    /// <summary>The time of this shard, for the answers to offers; null below <see cref="FormatLevel.AgreedTime"/>.</summary>
-    public ShardClock? Clock { get; set; }
+    /// <summary>The time of this shard, for the answers to offers.</summary>
+    public ShardClock Clock { get; set; }
 
     /// <summary>The slots of the last offer that had to wait until this shard has purged (deleted) its old records of them.</summary>
     public SlotSet Postponed { get; private set; } = SlotSet.Empty;
@@ -60,7 +60,7 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
             Handle(message, machine, now, output);
         }
 
-        var exceedsRateLimit = allowance - output.Spent < -ToleratedDebtBytes && machine.Level >= FormatLevel.TargetThrottle;
+        var exceedsRateLimit = allowance - output.Spent < -ToleratedDebtBytes;
         Awaited = null;
         StagesForOtherNodes = false;
         foreach (var (id, source) in _sources.ToArray())

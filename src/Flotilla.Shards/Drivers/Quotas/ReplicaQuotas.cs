@@ -1,4 +1,3 @@
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Admission.Quotas;
 using Flotilla.Shards.Admission.Writes;
@@ -86,7 +85,7 @@ public sealed class ReplicaQuotas : ReplicaPart
     public void Follow(QuotaTable table)
     {
         ArgumentNullException.ThrowIfNull(table);
-        if (table.Version > Ownership.Quotas.Version && Raft.Level >= FormatLevel.Quotas && !BypassesLog)
+        if (table.Version > Ownership.Quotas.Version && !BypassesLog)
         {
             _ = _moves.Propose(new ShardLogEntry.SetQuotas(table));
         }

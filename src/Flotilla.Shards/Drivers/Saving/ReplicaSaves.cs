@@ -1,20 +1,17 @@
-using Flotilla.Primitives;
 using Flotilla.Raft;
-using Flotilla.Raft.Membership;
 using Flotilla.Shards.Admission;
 using Flotilla.Shards.Apply;
 using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Hosting.Epochs;
 using Flotilla.Shards.Image;
-using Flotilla.Shards.State;
 
 namespace Flotilla.Shards.Drivers.Saving;
 
 /// <summary>
-/// Saves the applied state, as checkpoints and snapshots, so that the log can be truncated (docs/internals/storage.md).
+/// Saves the applied state, as checkpoints, so that the log can be truncated (docs/internals/storage.md).
 /// <para>A <em>checkpoint</em> writes the changed records to the replica's store on disk, together with a <em>head</em>: the rest of the
-/// state, such as sessions. A <em>snapshot</em> is a full copy of the state. It is written to a file, or sent as a <em>stream</em> to a
-/// follower that lags too far.</para>
+/// state, such as sessions. A <em>snapshot</em> is a full copy of the state. It is sent as a <em>stream</em> to a follower that lags too
+/// far.</para>
 /// </summary>
 /// <remarks>
 /// A follower stores a received stream in a new store. That store becomes valid with its first checkpoint, the <em>install</em>, whose
@@ -34,12 +31,11 @@ public sealed class ReplicaSaves : ReplicaPart
     /// <summary>
     /// A restart replays the log, so entries that are slow to apply make the next save due earlier. This much work counts as one byte.
     /// </summary>
-    private const int WorkPerSnapshotByte = 8;
+    private const int WorkPerLogByte = 8;
 
     /// <summary>The smallest possible node may be unable to apply an entry that adds or removes more bytes of records.</summary>
     private const long LargeEntryBytes = 64 << 20;
 
-    private readonly SnapshotSchedule _snapshots;
     private readonly CheckpointSchedule _checkpoints;
     private readonly RegisterHost _registers;
     private readonly CapacityRules _capacity;
@@ -51,12 +47,8 @@ public sealed class ReplicaSaves : ReplicaPart
     {
         _registers = registers;
         _capacity = capacity;
-        _snapshots = new SnapshotSchedule(Options);
         _checkpoints = new CheckpointSchedule(Options, Machine.Records.Bytes);
     }
-
-    /// <summary>Whether the durable state is the last checkpoint. Otherwise it is a snapshot, which earlier releases can load.</summary>
-    public bool HasCheckpoints => Machine.Store.Cache is not null && Machine.Level >= FormatLevel.RecordsOnDisk;
 
     /// <summary>How far checkpoints are behind. The node sets this before a flush.</summary>
     public CheckpointLag Lag { get; set; }
@@ -70,78 +62,58 @@ public sealed class ReplicaSaves : ReplicaPart
     /// <summary>About how many bytes a checkpoint writes beside the changes, if all idempotency keys are new to the disk.</summary>
     public long HeadBytes => (Machine.IdempotencyKeyCount + Machine.RecordedResultCount) * HeadBytesPerResult;
 
-    /// <summary>Whether another replica writes a snapshot to the same disk. This one then waits, unless a snapshot was requested.</summary>
-    public bool OthersWriteSnapshots
-    {
-        get => _snapshots.OthersWrite;
-        set => _snapshots.OthersWrite = value;
-    }
-
     /// <summary>Whether applying must wait for a checkpoint. It never waits in a state in which no checkpoint can begin.</summary>
     internal bool AwaitsCheckpoint => _installing is not null || (Lag == CheckpointLag.HoldsEntries && Machine.MayTakeImage);
 
     /// <summary>Whether proposals must wait, because checkpoints or compactions lag.</summary>
     internal bool HoldsWrites => Lag is CheckpointLag.Throttled or >= CheckpointLag.HoldsWrites;
 
-    internal Instant NextDeadline => Instant.Min(
-        MaySave && !SendsStreams ? _snapshots.RetryAt : Instant.Never,
-        MaySave || _installing is not null ? _checkpoints.NextAt : Instant.Never);
+    internal Instant NextDeadline => MaySave || _installing is not null ? _checkpoints.NextAt : Instant.Never;
 
-    private bool SendsStreams => HasCheckpoints && Machine.Level >= FormatLevel.Streams;
+    // Benchmarks and tests may keep the records in a plain tree, which has no disk.
+    private bool MaySave => Machine.Store.Cache is not null && Machine.MayTakeImage && LastApplied > LogIndex.Zero && _installing is null;
 
-    private bool MaySave => Machine.MayTakeImage && LastApplied > LogIndex.Zero && _installing is null;
-
-    /// <summary>Saves the state at the next flush, whatever the length of the log: as a checkpoint, or else as a snapshot.</summary>
-    public void RequestSnapshot()
-    {
-        _snapshots.Requested = true;
-        _checkpoints.Requested = true;
-    }
+    /// <summary>Takes a checkpoint at the next flush, whatever the length of the log.</summary>
+    public void RequestCheckpoint() => _checkpoints.Requested = true;
 
     /// <summary>
-    /// Frees this replica's oldest entries, whose space the node's log needs. Takes a snapshot, unless the last one suffices.
+    /// Frees this replica's oldest entries, whose space the node's log needs. Takes a checkpoint, unless the last one suffices.
     /// </summary>
     /// <param name="through">Entries up to here must be removed.</param>
     /// <param name="older">Entries up to here are no longer kept for followers that lag. Not below <paramref name="through"/>.</param>
     /// <param name="clock">The time.</param>
-    /// <returns>False if no snapshot can hold all these entries yet, because some are not applied.</returns>
+    /// <returns>False if no checkpoint can hold all these entries yet, because some are not applied.</returns>
     public bool LetGo(LogIndex through, LogIndex older, ClockReading clock)
     {
         Raft.LetGo(older, clock.Now);
-        var savedIndex = Raft.SavedIndex;
+        var savedIndex = Raft.CheckpointIndex;
         if (savedIndex < through && savedIndex < Machine.LastApplied)
         {
-            RequestSnapshot();
+            RequestCheckpoint();
         }
 
         return through <= LogIndex.Max(savedIndex, Machine.LastApplied);
     }
 
-    /// <summary><see cref="ReplicaOutput.Image"/> is in a durable file. Null if the write failed; a later snapshot replaces it.</summary>
-    public void SnapshotTaken(SnapshotMeta? snapshot, ClockReading clock)
-    {
-        _snapshots.Ended(snapshot is not null, clock.Now);
-        Raft.Files.UnderWay = null;
-        if (snapshot is not null)
-        {
-            Raft.SnapshotTaken(snapshot, clock.Now);
-        }
-    }
-
     /// <summary>The checkpoint for a graceful shutdown; null if the last one is enough, or if there can be none now.</summary>
     public StateCheckpoint? TakeLastCheckpoint() =>
-        HasCheckpoints && MaySave && LastApplied > Raft.CheckpointIndex ? TakeCheckpoint(withEvents: true) : null;
+        MaySave && LastApplied > Raft.CheckpointIndex ? TakeCheckpoint(withEvents: true) : null;
 
     /// <summary><see cref="ReplicaOutput.Checkpoint"/> is durable. Null if it has failed; the next one has its changes too.</summary>
     public void CheckpointTaken(StateCheckpoint? checkpoint, ClockReading clock)
     {
         _checkpoints.Ended(checkpoint is not null, clock.Now);
-        checkpoint?.Changes.Committed();
-        if (checkpoint is not null && _installing is { } received)
+        if (checkpoint is null)
+        {
+            return;
+        }
+
+        checkpoint.Changes.Committed();
+        if (_installing is { } received)
         {
             EndInstall(received, clock);
         }
-        else if (checkpoint?.Head is not null)
+        else
         {
             Raft.CheckpointTaken(checkpoint.Index, clock.Now);
         }
@@ -150,51 +122,25 @@ public sealed class ReplicaSaves : ReplicaPart
     /// <summary>A stream has arrived whole. Its state replaces this replica's, unless the log has overtaken it.</summary>
     public void Receive(ReceivedState state) => _received = state;
 
-    /// <summary>A snapshot file from the leader is durable.</summary>
-    /// <param name="snapshot">The file.</param>
-    /// <param name="state">Its state, which this replica takes over. Dropped if the replica is already past it.</param>
-    /// <param name="configuration">The group's configuration in the snapshot.</param>
-    /// <param name="clock">The time.</param>
-    public void InstallFile(SnapshotMeta snapshot, StateMachine state, Configuration configuration, ClockReading clock)
-    {
-        ArgumentNullException.ThrowIfNull(snapshot);
-        ArgumentNullException.ThrowIfNull(state);
-        if (state.LastApplied != snapshot.Index)
-        {
-            throw new ArgumentException($"The snapshot is of {snapshot}, and the state of {state.LastApplied}.", nameof(state));
-        }
-
-        if (state.LastApplied > LastApplied)
-        {
-            Install(snapshot, state, configuration, clock);
-        }
-        else
-        {
-            Raft.SnapshotInstalled(snapshot, configuration, clock.Now);
-        }
-    }
-
     /// <summary>
     /// Accounts for an applied entry: its <see cref="Work"/>, and by how many bytes it has changed the size of the records.
     /// </summary>
     internal void NoteApplied(in Entry entry, long work, long grownBytes, ClockReading clock)
     {
-        var cost = Math.Max(entry.Cost, work / WorkPerSnapshotByte);
-        _snapshots.Applied(cost);
-        _checkpoints.Applied(cost);
+        _checkpoints.Applied(Math.Max(entry.Cost, work / WorkPerLogByte));
 
         // Two kinds of entries are dropped from the log early, so that other replicas get a snapshot instead of replaying them. One ends a
         // divergence of the replicas: a replay could produce the data of the side that was discarded. The other is so large that a node
         // with less memory might be unable to apply it.
         var endsDivergence = entry.Kind == EntryKind.Configuration
             && Raft.ConfigurationAt(entry.Index.Previous).HasMarks && !Raft.ConfigurationAt(entry.Index).HasMarks;
-        if (endsDivergence || (HasCheckpoints && Math.Abs(grownBytes) > LargeEntryBytes))
+        if (endsDivergence || Math.Abs(grownBytes) > LargeEntryBytes)
         {
             _ = LetGo(entry.Index, entry.Index, clock);
         }
     }
 
-    /// <summary>Begins the snapshot and the checkpoint that are due.</summary>
+    /// <summary>Begins the stream and the checkpoint that are due.</summary>
     internal void Save()
     {
         BeginInstall();
@@ -206,21 +152,8 @@ public sealed class ReplicaSaves : ReplicaPart
             return;
         }
 
-        if (SendsStreams)
-        {
-            BeginStream();
-        }
-        else if (_snapshots.IsDue(Raft, LastApplied, HasCheckpoints, Now))
-        {
-            _snapshots.Begun();
-            Output.Image = Context.TakeImage();
-            Raft.Files.UnderWay = LastApplied;
-        }
-
-        // If a snapshot file is newer than the checkpoint, a restart would have to import that file. A new checkpoint avoids this.
-        var hasNewerSnapshot = HasCheckpoints && (Raft.Files.UnderWay ?? Raft.SavedIndex) > Raft.CheckpointIndex;
-        _checkpoints.Requested |= !WritesCheckpoint && hasNewerSnapshot;
-        if (Machine.Store.Cache is not null && _checkpoints.IsDue(Machine.Records.Bytes, HeadBytes, Now))
+        BeginStream();
+        if (_checkpoints.IsDue(Machine.Records.Bytes, HeadBytes, Now))
         {
             // On a nearly full disk the watch events are not saved, so that the space is left for compactions.
             var isDiskLow = _capacity.Memory.LowOnDisk.Contains(Context.Self);
@@ -257,7 +190,7 @@ public sealed class ReplicaSaves : ReplicaPart
     private void BeginInstallCheckpoint(ReceivedState received)
     {
         _installing = received;
-        Output.Checkpoint = received.TakeCheckpoint();
+        Output.Checkpoint = StateCheckpoint.OfImport(received.Machine, received.Configuration);
         _checkpoints.Begun(received.Machine.Records.Bytes);
     }
 
@@ -270,25 +203,20 @@ public sealed class ReplicaSaves : ReplicaPart
         }
 
         Output.ReplacedStore = Machine.Store.Cache!.Store;
-        Install(received.Snapshot, received.Machine, received.Configuration, clock);
-    }
-
-    private void Install(SnapshotMeta snapshot, StateMachine state, Configuration configuration, ClockReading clock)
-    {
-        state.Level = Math.Max(Machine.Level, configuration.Level);
+        var state = received.Machine;
+        state.Level = Math.Max(Machine.Level, received.Configuration.Level);
         state.KeepEvents(Machine.Events!.MaxBytes);
-        Machine.Store.Cache?.Store?.EvictAll();
+        Output.ReplacedStore!.EvictAll();
         Context.Install(state, clock.Now);
-        _snapshots.Installed();
         Raft.NoteChecksum(state.Checksum);
-        Raft.SnapshotInstalled(snapshot, configuration, clock.Now);
+        Raft.SnapshotInstalled(received.Snapshot, received.Configuration, clock.Now);
         _registers.Restore(state, Raft, clock);
     }
 
     private StateCheckpoint TakeCheckpoint(bool withEvents)
     {
         var image = Context.TakeImage();
-        var head = HasCheckpoints ? new Head(image, Machine, withEvents, Options.SavedEventBytes) : null;
+        var head = new Head(image, Machine, withEvents, Options.SavedEventBytes);
         return new StateCheckpoint(LastApplied, Machine.LastTerm, image.Changes!, head);
     }
 }

@@ -18,17 +18,12 @@ public readonly record struct ShardClock(long LogTimeMs, long OffsetMs)
     /// </remarks>
     /// <param name="offeredAtMs">The source's log time before it offered the slots.</param>
     /// <param name="source">The source when the answer had arrived.</param>
-    /// <param name="target">The target when it answered; null if neither shard has a format level with offsets.</param>
-    public static long ShiftMs(long offeredAtMs, ShardClock source, ShardClock? target)
+    /// <param name="target">The target when it answered.</param>
+    public static long ShiftMs(long offeredAtMs, ShardClock source, ShardClock target)
     {
-        if (target is not { } answered)
-        {
-            return 0;
-        }
-
-        var byOffsetsMs = answered.OffsetMs - source.OffsetMs;
-        var leastMs = answered.LogTimeMs - source.LogTimeMs;
-        var mostMs = answered.LogTimeMs - offeredAtMs;
+        var byOffsetsMs = target.OffsetMs - source.OffsetMs;
+        var leastMs = target.LogTimeMs - source.LogTimeMs;
+        var mostMs = target.LogTimeMs - offeredAtMs;
         var isPossible = byOffsetsMs >= leastMs - PeerClocks.ToleranceMs && byOffsetsMs <= mostMs + PeerClocks.ToleranceMs;
         return isPossible ? byOffsetsMs : leastMs;
     }

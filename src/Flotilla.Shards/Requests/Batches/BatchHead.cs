@@ -7,7 +7,7 @@ namespace Flotilla.Shards.Requests.Batches;
 /// <summary>How the commands of a batch run. The values are on disk, so they are explicit and append-only.</summary>
 public enum BatchForm : byte
 {
-    /// <summary>A transaction without a head, for logs below <see cref="FormatLevel.RedisDatabases"/>.</summary>
+    /// <summary>A transaction without a head. It is the only form of old entries, and the only one for an idempotency key.</summary>
     Earlier = 0,
 
     /// <summary>The commands take effect atomically, under one version.</summary>
@@ -48,7 +48,7 @@ public readonly record struct BatchHead(
 
     /// <summary>
     /// The state of the slot on which the leader has run the batch's scripts. Replicas apply the batch only in that state. Null until the
-    /// leader adds it, and below <see cref="FormatLevel.ScriptGuards"/>.
+    /// leader adds it, and in old entries.
     /// </summary>
     public ScriptGuard? Guard { get; init; }
 

@@ -48,14 +48,11 @@ public sealed record DecodedBatch(
     {
         get
         {
-            var levelOfForm = Math.Max(RedisBatch.LevelOf(Head.Form), FetchesAsItRuns ? FormatLevel.LargeBatches : FormatLevel.First);
-            var levelOfKeys = Head.ReportsKeys ? FormatLevel.ScriptKeys : FormatLevel.First;
-            var levelOfNoTouch = Head.IsNoTouch ? FormatLevel.NoTouch : FormatLevel.First;
-            var levelOfHead = Math.Max(levelOfForm, Math.Max(levelOfKeys, levelOfNoTouch));
-            var levelOfStart = Head.Start is null ? FormatLevel.First : FormatLevel.OrderedPipelines;
+            var isOrdered = Head.Form == BatchForm.Pipeline || Head.Start is not null;
             var watchesMoment = Head.Prefix.IsEmpty && Watched.Count > 0 && WatchedMissingKeys.Any();
-            var levelOfUse = Math.Max(levelOfStart, watchesMoment ? FormatLevel.WatchedMissingKeys : FormatLevel.First);
-            return Math.Max(Math.Max(levelOfHead, levelOfUse), Commands.Max(static call => call.Command.Level));
+            var levelOfOrder = isOrdered ? FormatLevel.OrderedPipelines : FormatLevel.Oldest;
+            var levelOfWatch = watchesMoment ? FormatLevel.WatchedMissingKeys : FormatLevel.Oldest;
+            return Math.Max(Math.Max(levelOfOrder, levelOfWatch), Commands.Max(static call => call.Command.Level));
         }
     }
 

@@ -1,9 +1,8 @@
 namespace Flotilla.Shards.Requests.Batches;
 
 /// <summary>
-/// The higher limits for a batch of Redis commands that stays within one slot, since <see cref="Primitives.FormatLevel.LargeBatches"/>. The
-/// lower limits of <see cref="RedisBatch"/> still apply below that level, to the commands that a multi-slot transaction sends to one shard,
-/// and to each single command that is not a script.
+/// The higher limits for a batch of Redis commands that stays within one slot. The lower limits of <see cref="RedisBatch"/> apply to the
+/// commands that a multi-slot transaction sends to one shard, and to each single command that is not a script.
 /// </summary>
 public static class LargeBatch
 {

@@ -15,10 +15,7 @@ namespace Flotilla.Shards.Requests.Batches;
 /// <para>Each command sees the effects of those before it, and has its own reply. An error in one undoes nothing. A result may have fewer
 /// replies than there are commands, or none: the others have not run, and may be sent again.</para>
 /// <para>A transaction that exceeds a limit which Redis does not have fails as a whole. The result is then
-/// <see cref="ResultCode.BadRequest"/>, and its value names the limit in ASCII. Older format levels differ. Below
-/// <see cref="FormatLevel.EntryLimits"/> a command that exceeds its own limit fails alone. Below
-/// <see cref="FormatLevel.WholeTransactions"/> a transaction that writes or returns too much loses its later commands or its long
-/// replies.</para>
+/// <see cref="ResultCode.BadRequest"/>, and its value names the limit in ASCII.</para>
 /// <code>
 /// batch    = [head]   watched:varint   watched × (key:bytes  version)   command …  (1 or more, to the end)
 /// head     = 0:u8  0:u8   form:u8 (BatchForm, not 0)   prefix:bytes   replyBytes:varint   flags:u8   [permissions:bytes]  [start]  [guard]
@@ -171,14 +168,6 @@ public static class RedisBatch
     /// <summary>The form of a batch; null for another command.</summary>
     public static BatchForm? FormOf(in Command command) =>
         command.Kind is CommandKind.RedisBatch or CommandKind.RedisRead ? RedisBatchCodec.FormOf(command.Value.Span) : null;
-
-    /// <summary>The lowest format level at which replicas know a form.</summary>
-    internal static int LevelOf(BatchForm form) => form switch
-    {
-        BatchForm.Earlier => FormatLevel.RedisCommands,
-        BatchForm.Pipeline => FormatLevel.OrderedPipelines,
-        _ => FormatLevel.RedisDatabases,
-    };
 
     /// <summary>
     /// The part of a result's value that is stored for retries. Only the value of a batch without a head can be too long to store in full.

@@ -64,12 +64,4 @@ internal static class KeyRecordCodec
         reader.Require(key.IsValid, "an idempotency key cannot have been recorded");
         return (lane, key);
     }
-
-    /// <summary>The lowest format level at which a log may contain a key.</summary>
-    public static int LevelOf(KeyRecord key) => key.Batch switch
-    {
-        null => FormatLevel.First,
-        { Length: > RecordedResult.MaxValueBytes } => FormatLevel.Transactions,
-        _ => FormatLevel.Batches,
-    };
 }

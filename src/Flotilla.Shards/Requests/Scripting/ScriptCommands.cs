@@ -1,5 +1,4 @@
 using System.Text;
-using Flotilla.Primitives;
 using Flotilla.Redis;
 using Flotilla.Redis.Keys;
 
@@ -17,7 +16,7 @@ internal static class ScriptCommands
         Keyless("echo", 2, static call => call.Reply.Bytes(call[1].Span)),
         Keyless("ping", -1, Ping),
         Keyless("publish", 3, static call => call.Reply.Number(0)),
-        Keyless("spublish", 3, static call => call.Reply.Number(0)) with { Level = FormatLevel.ReservedChannels },
+        Keyless("spublish", 3, static call => call.Reply.Number(0)),
         Keyless("time", 1, static call => call.Reply.Array(2)), // ScriptHost appends the two numbers.
     ]);
 
@@ -75,7 +74,7 @@ internal static class ScriptCommands
         }
     }
 
-    // SCAN as scripts run it at older format levels, whose batches have no ScriptGuard.
+    // SCAN as the traces of old entries have it, whose batches have no ScriptGuard.
     // It returns all matching keys in one call, with the final cursor 0. So the cursor and COUNT are only validated.
     private static void Scan(DataRun call)
     {

@@ -8,40 +8,19 @@ namespace Flotilla.Shards.Requests.Scripting;
 public sealed record ScriptKeys(
     IReadOnlyCollection<ReadOnlyMemory<byte>> UndeclaredReads, IReadOnlyCollection<ReadOnlyMemory<byte>> Writes);
 
-/// <summary>
-/// The reply of a script. Below <see cref="FormatLevel.LoggedMessages"/> it is preceded by the messages that the script has published, and
-/// the client's node delivers them after the commit. If the batch has asked for them, it is preceded by the <see cref="ScriptKeys"/>.
-/// </summary>
+/// <summary>The reply of a script. If the batch has asked for them, it is preceded by the <see cref="ScriptKeys"/>.</summary>
 /// <remarks>
 /// <code>
-/// reply = (0:u8  channel:bytes  message:bytes) …   [1:u8  undeclaredReads:keys  writes:keys]   RESP3
+/// reply = [1:u8  undeclaredReads:keys  writes:keys]   RESP3
 /// keys  = count:varint   count × key:bytes
 /// </code>
 /// </remarks>
 public static class ScriptReply
 {
-    // No RESP3 reply begins with one of these bytes.
-    private const byte MessageTag = 0;
+    // No RESP3 reply begins with this byte.
     private const byte KeysTag = 1;
 
-    /// <summary>Takes the first message. False if there is none.</summary>
-    public static bool TryTakeMessage(ref ReadOnlyMemory<byte> reply, out ReadOnlyMemory<byte> channel, out ReadOnlyMemory<byte> message)
-    {
-        channel = default;
-        message = default;
-        if (reply.Span[0] != MessageTag)
-        {
-            return false;
-        }
-
-        var reader = new EncodedReader<MalformedPayloadException>(reply[1..]);
-        channel = reader.Bytes();
-        message = reader.Bytes();
-        reply = reply[^reader.Remaining..];
-        return true;
-    }
-
-    /// <summary>Takes the keys, after the messages were taken. Null if the leader has not reported them.</summary>
+    /// <summary>Takes the keys. Null if the leader has not reported them.</summary>
     public static ScriptKeys? TakeKeys(ref ReadOnlyMemory<byte> reply)
     {
         if (reply.Span[0] != KeysTag)
@@ -61,13 +40,6 @@ public static class ScriptReply
         reply.Varint(KeysTag);
         WriteKeys(reply, keys.UndeclaredReads);
         WriteKeys(reply, keys.Writes);
-    }
-
-    internal static void AddMessage(EncodedWriter reply, ReadOnlySpan<byte> channel, ReadOnlySpan<byte> message)
-    {
-        reply.Varint(MessageTag);
-        reply.Bytes(channel);
-        reply.Bytes(message);
     }
 
     private static void WriteKeys(EncodedWriter reply, IReadOnlyCollection<ReadOnlyMemory<byte>> keys)

@@ -14,7 +14,7 @@ namespace Flotilla.Shards.Requests.Scripting;
 /// <item>The trace contains the commands that changed records, each with the state of the random number generator that it saw. Its batch
 /// has a <see cref="ScriptGuard"/>, and runs only on the state that the leader saw. So the script is atomic and linearizable, even if its
 /// leader was out of date, and even if it only reads. Nothing depends on the replies to the commands.</item>
-/// <item>Below <see cref="FormatLevel.ScriptGuards"/> a batch has no guard. The trace then contains all commands, and a digest of their
+/// <item>In old entries a batch has no guard. The trace then contains all commands, and a digest of their
 /// replies. It takes effect only if the commands get the same replies at its position in the log.</item>
 /// <item>If the guard or the digest does not match, the script counts as not run, like a script that is logged without a trace. Its batch
 /// ends before it, and the client's node resends the rest under a new write ID.</item>

@@ -27,13 +27,11 @@ internal sealed class CopyDivision : Division
     private readonly ReadOnlyMemory<byte> _target;
     private readonly OnExistingTarget _onExistingTarget;
     private readonly bool _spansTwoShards;
-    private readonly Func<int> _lowestLevel;
     private Command _anchorShare;
 
-    public CopyDivision(DecodedBatch batch, Func<ReadOnlyMemory<byte>, int> shareOf, Func<int> lowestLevel)
+    public CopyDivision(DecodedBatch batch, Func<ReadOnlyMemory<byte>, int> shareOf)
     {
         _batch = batch;
-        _lowestLevel = lowestLevel;
         var (command, arguments) = batch.Commands.Single(static call => !IsMessage(call.Command));
         _onExistingTarget = command.Name switch
         {
@@ -78,7 +76,7 @@ internal sealed class CopyDivision : Division
 
         // A rename deletes the source. A copy has the harmless TYPE in that place, so that Prepared always gets the same replies.
         var lastCommand = _name == "copy" ? "TYPE" : "DEL";
-        return RedisBatch.Of([OnSource("GET"), OnSource("PEXPIRETIME"), OnSource("PTTL"), OnSource(lastCommand), .. Announce()], [], _head);
+        return RedisBatch.Of([OnSource("GET"), OnSource("PEXPIRETIME"), OnSource("PTTL"), OnSource(lastCommand), Announce()], [], _head);
     }
 
     public override Command ToReserve() => RedisBatch.Of([[Word("TYPE"), _target]], [], _head);
@@ -104,7 +102,7 @@ internal sealed class CopyDivision : Division
 
         var text = RedisDivision.BodyOf(value)[..^2]; // without the final CRLF
         var writes = WritesOf(text, RedisDivision.NumberIn(expiry.Span), RedisDivision.NumberIn(lifetime.Span));
-        writes.AddRange(_name == "copy"
+        writes.Add(_name == "copy"
             ? Announce(Word("new"), _target, Word("copy_to"), _target)
             : Announce(Word("new"), _target, Word("rename_from"), _source, Word("rename_to"), _target));
         writes.AddRange(_batch.Commands.Where(static call => IsMessage(call.Command)).Select(static call => call.Arguments));
@@ -147,9 +145,8 @@ internal sealed class CopyDivision : Division
         ];
     }
 
-    // The command that replaces the notifications of a share by these pairs of event and key. There is none during an upgrade.
-    private ReadOnlyMemory<byte>[][] Announce(params ReadOnlyMemory<byte>[] events) =>
-        _lowestLevel() >= FormatLevel.AnnouncedEvents ? [[Word(DataCommands.AnnounceName), .. events]] : [];
+    // The command that replaces the notifications of a share by these pairs of event and key.
+    private static ReadOnlyMemory<byte>[] Announce(params ReadOnlyMemory<byte>[] events) => [Word(DataCommands.AnnounceName), .. events];
 
     private ReadOnlyMemory<byte>[] OnSource(string command) => [Word(command), _source];
 

@@ -36,8 +36,7 @@ public abstract class Division
     /// <param name="request">A request for which <see cref="IsNeededFor"/> is true.</param>
     /// <param name="shareOf">Returns the share number for a key. It numbers the shards from 0, in the order in which it first sees
     /// them.</param>
-    /// <param name="lowestLevel">Returns the lowest format level of the shards that <paramref name="shareOf"/> has seen.</param>
-    public static Division Of(in Command request, Func<ReadOnlyMemory<byte>, int> shareOf, Func<int> lowestLevel)
+    public static Division Of(in Command request, Func<ReadOnlyMemory<byte>, int> shareOf)
     {
         if (request.Kind == CommandKind.Atomic)
         {
@@ -45,7 +44,7 @@ public abstract class Division
         }
 
         var batch = RedisBatch.Decode(in request);
-        return CopyDivision.Fits(batch) ? new CopyDivision(batch, shareOf, lowestLevel) : new RedisDivision(in request, batch, shareOf);
+        return CopyDivision.Fits(batch) ? new CopyDivision(batch, shareOf) : new RedisDivision(in request, batch, shareOf);
     }
 
     /// <summary>The commands for one shard. Request the anchor's share only after the other shares are prepared.</summary>

@@ -36,8 +36,8 @@ public enum StepKind : byte
 /// <remarks>
 /// <code>
 /// step = kind:u8  attempt  group:varint  shareKind:u8  share:bytes  flags:u8  digest:u128  parts  list of (0 | 1 result)
-///        [list of overwritten:bytes]      since FormatLevel.MergedWrites, and only if it is not empty
-/// flags: 1 = IsOneOfSeveral; 2 = PublishesAtAnchor, since FormatLevel.LoggedMessages
+///        [list of overwritten:bytes]      only if it is not empty
+/// flags: 1 = IsOneOfSeveral; 2 = PublishesAtAnchor
 /// </code>
 /// </remarks>
 /// <param name="Kind">What to do.</param>

@@ -229,31 +229,6 @@ internal sealed class IdempotencyTable
         }
     }
 
-    /// <summary>
-    /// Copies to another table the keys that a jump in log time expires, but that <see cref="Skip"/> would have kept alive.
-    /// </summary>
-    public void CopyOutlived(long fromMs, long toMs, IdempotencyTable into)
-    {
-        var skippedMs = SkippedMs(fromMs, toMs);
-        for (var i = 0; skippedMs > 0 && i < _lanes.Count; i++)
-        {
-            var first = _lanes[i].First; // Only the first page of a lane may begin with keys that were removed.
-            for (var page = _lanes[i].Head; page is not null; page = page.After)
-            {
-                for (var offset = first; offset < page.Count && page.DueOf(offset) <= toMs; offset++)
-                {
-                    var wouldHaveSurvived = page.DueOf(offset) > toMs - skippedMs;
-                    if (wouldHaveSurvived)
-                    {
-                        into.Add(_lanes[i].Number, page[offset] with { DueMs = page.DueOf(offset) + skippedMs });
-                    }
-                }
-
-                first = 0;
-            }
-        }
-    }
-
     /// <summary>Removes expired keys, before an entry with this many commands.</summary>
     public void RemoveExpired(long logTimeMs, int commands)
     {

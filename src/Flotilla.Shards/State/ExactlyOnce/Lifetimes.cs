@@ -28,18 +28,13 @@ namespace Flotilla.Shards.State.ExactlyOnce;
 /// and its result is kept at least until then.</item>
 /// <item><b>Keys and sessions that arrive with a slot start a new lifetime</b>, since the log times of two shards may differ by any amount.
 /// They could otherwise be expired by the new shard's clock although they were live at the old shard.</item>
-/// <item><b>Below <see cref="FormatLevel.Outages"/></b>, the group may have members of earlier releases, where any jump of log time expires
-/// keys and sessions. All replicas must then do the same. But each replica remembers, outside the state, the keys that such a jump expired,
-/// and answers retries from there. Snapshots do not contain these keys.</item>
+/// <item><b>In old entries</b>, below <see cref="ReplayRule.Outages"/>, any jump of log time expires keys and sessions.</item>
 /// </list>
 /// </remarks>
 internal sealed class Lifetimes(SessionTable sessions, IdempotencyTable keys)
 {
     private const long ShortestStepMs = 10_000;
     private const int StepsPerLifetime = 16;
-
-    // The keys that only a jump of log time has expired, in a group with members of earlier releases. Not part of the replicated state.
-    private readonly IdempotencyTable _outlived = new();
 
     /// <summary>The group's format level.</summary>
     public int Level { get; set; } = FormatLevel.First;
@@ -58,15 +53,10 @@ internal sealed class Lifetimes(SessionTable sessions, IdempotencyTable keys)
             return fromMs;
         }
 
-        _outlived.Skip(fromMs, toMs);
         if (KnowsOutages)
         {
             keys.Skip(fromMs, toMs);
             sessions.Skip(fromMs, toMs);
-        }
-        else
-        {
-            keys.CopyOutlived(fromMs, toMs, _outlived);
         }
 
         return toMs;
@@ -83,12 +73,7 @@ internal sealed class Lifetimes(SessionTable sessions, IdempotencyTable keys)
     {
         sessions.RemoveExpired(logTimeMs);
         keys.RemoveExpired(logTimeMs, commands);
-        _outlived.RemoveExpired(logTimeMs, commands);
     }
 
-    /// <summary>Finds the result of a write whose key has ended only because of a jump of log time.</summary>
-    public bool TryRecallOutlived(WriteIdentity.ByKey once, in Command command, Slot slot, long logTimeMs, out CommandResult answer) =>
-        _outlived.TryRecall(once, in command, slot, logTimeMs, out answer);
-
-    private bool KnowsOutages => Level >= FormatLevel.Outages;
+    private bool KnowsOutages => Level >= ReplayRule.Outages;
 }

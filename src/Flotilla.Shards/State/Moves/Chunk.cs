@@ -212,14 +212,4 @@ internal static class Chunk
         var expiresAtMs = (long)reader.Varint(long.MaxValue);
         return new ChunkItem(kind, slot, key, reader.Bytes(), version, expiresAtMs);
     }
-
-    /// <summary>The lowest format level at which a log may hold a chunk. It depends on the lengths of its results.</summary>
-    /// <exception cref="MalformedPayloadException">The bytes are not exactly one chunk.</exception>
-    public static int LevelOf(ReadOnlyMemory<byte> chunk) => Read(chunk).Select(static item => item.Kind switch
-    {
-        ChunkItemKind.Result when item.Result.LongBytes > 0 => FormatLevel.RedisDatabases,
-        ChunkItemKind.Result when item.Result.IsLong => FormatLevel.Batches,
-        ChunkItemKind.Key => KeyRecordCodec.LevelOf(item.KeyRecord),
-        _ => FormatLevel.First,
-    }).DefaultIfEmpty(FormatLevel.First).Max();
 }

@@ -48,7 +48,7 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
 
     private LogIndex CurrentEntry => machine.LastApplied.Next;
 
-    private bool ChecksumsEdits => machine.Level >= FormatLevel.EditChecksums;
+    private bool ChecksumsEdits => machine.Level >= ReplayRule.EditChecksums;
 
     private WriteOrigin NonRedisOrigin => new(machine.LogTimeMs, IsRedis: false);
 
@@ -169,7 +169,7 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
             DropPages(key.Span, value.Span, origin);
         }
 
-        if (origin.IsRedis && machine.Level >= FormatLevel.Collections && Root.HeaderBytesOf(value.Span) is > 0 and var headerBytes)
+        if (origin.IsRedis && machine.Level >= ReplayRule.Collections && Root.HeaderBytesOf(value.Span) is > 0 and var headerBytes)
         {
             PutRoot(in record);
 

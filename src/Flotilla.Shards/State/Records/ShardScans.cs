@@ -1,5 +1,4 @@
 using Flotilla.Data;
-using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.State.Transactions;
@@ -85,7 +84,7 @@ internal static class ShardScans
     // these keys stayed missing between its two reads.
     private static ulong AbsencesOf(StateMachine machine, in ScanRequest request, ScanPage page)
     {
-        if (request.Keys is not { } keys || machine.Level < FormatLevel.Transactions)
+        if (request.Keys is not { } keys)
         {
             return 0;
         }

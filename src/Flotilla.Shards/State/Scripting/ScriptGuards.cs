@@ -10,7 +10,7 @@ namespace Flotilla.Shards.State.Scripting;
 /// batch with a <em>guard</em>. The guard names the slot's <em>mark</em>, a value that changes with every write to the slot. Replicas apply
 /// the batch only if the slot still has that mark. So safety depends neither on the leader's queues nor on its term.
 /// <para>A <em>round</em> is a series of batches that the leader runs one on top of the other, before it logs them. The marks are part of
-/// the replicated state, and there are none below <see cref="FormatLevel.ScriptGuards"/>.</para>
+/// the replicated state, and there are none below <see cref="ReplayRule.ScriptGuards"/>.</para>
 /// </summary>
 /// <remarks>
 /// <list type="number">
@@ -60,7 +60,7 @@ internal sealed class ScriptGuards(StateMachine machine)
     /// <summary>Changes the slot's mark when one of its records is written or deleted.</summary>
     public void NoteWrite(ReadOnlySpan<byte> key)
     {
-        if (machine.Level >= FormatLevel.ScriptGuards)
+        if (machine.Level >= ReplayRule.ScriptGuards)
         {
             var slot = Slot.Of(key);
             _numbers.Set(slot, _numbers.Of(slot) + 1);
@@ -91,7 +91,7 @@ internal sealed class ScriptGuards(StateMachine machine)
 
     public void NoteFieldRemoval(Slot slot) => _fieldRemovals.Set(slot, _fieldRemovals.Of(slot) + 1);
 
-    /// <summary>Encodes the marks and holds. Empty if there are none, so that earlier releases can read images of earlier levels.</summary>
+    /// <summary>Encodes the marks and holds. Empty if there are none.</summary>
     public ReadOnlyMemory<byte> Encode()
     {
         var numbers = _numbers.InOrder().ToList();

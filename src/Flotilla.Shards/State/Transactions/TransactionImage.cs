@@ -29,7 +29,7 @@ internal sealed record TransactionImage(ulong Floor, Part[] Parts, Decision[] De
         return new TransactionImage(floor, parts, decisions);
     }
 
-    /// <summary>Encodes the table. Empty for a shard that knows of no transaction, so that earlier releases can read its images.</summary>
+    /// <summary>Encodes the table. Empty for a shard that knows of no transaction.</summary>
     public ReadOnlyMemory<byte> Encode()
     {
         if (Floor == 0 && Parts.Length == 0 && Decisions.Length == 0)

@@ -47,7 +47,7 @@ public readonly record struct ShardEvent(
     ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value,
     Version Version, ShardId Source, LogIndex Move)
 {
-    /// <summary>The group of <see cref="Source"/>. Nodes of earlier releases name none.</summary>
+    /// <summary>The group of <see cref="Source"/>.</summary>
     public GroupId SourceGroup { get; init; }
 
     /// <summary>The event is a put whose value was left out, as <see cref="EventFilter.MaxValueBytes"/> allows.</summary>
@@ -69,8 +69,7 @@ public readonly record struct ShardEvent(
 public readonly record struct EventFilter(ReadOnlyMemory<byte> Bytes, bool IsKey)
 {
     /// <summary>
-    /// If set, the reader gets a put without its value if the value is longer than this, or is no longer kept. Replicas of earlier releases
-    /// ignore the limit.
+    /// If set, the reader gets a put without its value if the value is longer than this, or is no longer kept.
     /// </summary>
     public int? MaxValueBytes { get; init; }
 

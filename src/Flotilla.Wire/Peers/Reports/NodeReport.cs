@@ -21,7 +21,7 @@ public sealed record NodeReport(
     /// <summary>The nodes that do not answer this process.</summary>
     public IReadOnlyList<NodeId> Silent { get; init; } = [];
 
-    /// <summary>When the node's certificate expires, in milliseconds since 1970; 0 without one, and from earlier releases.</summary>
+    /// <summary>When the node's certificate expires, in milliseconds since 1970; 0 without one.</summary>
     public long CertificateExpiresMs { get; init; }
 
     /// <summary>How long nodes keep their history: an hour.</summary>
@@ -80,13 +80,13 @@ public sealed record NodeSample(long Time, int Seconds)
     /// <summary>The size of these records, in bytes.</summary>
     public long Bytes { get; init; }
 
-    /// <summary>Memory of the process that is in RAM, in bytes; 0 from a release before 1.8.0.</summary>
+    /// <summary>Memory of the process that is in RAM, in bytes.</summary>
     public long MemoryResident { get; init; }
 
     /// <summary>The working memory in use, plus the cache and the unwritten changes, in bytes.</summary>
     public long MemoryUsed { get; init; }
 
-    /// <summary>How the memory is divided; null from a router, or from a release before 1.9.0.</summary>
+    /// <summary>How the memory is divided; null from a router.</summary>
     public MemoryAccounts? Accounts { get; init; }
 
     /// <summary>The working memory budget in bytes, which excludes the cache.</summary>
@@ -107,7 +107,7 @@ public sealed record NodeSample(long Time, int Seconds)
     /// <summary>The part of <see cref="DiskUsed"/> that holds records.</summary>
     public long RecordsOnDisk { get; init; }
 
-    /// <summary>By how many bytes the records may grow, at least 1; 0 from earlier releases.</summary>
+    /// <summary>By how many bytes the records may grow, at least 1.</summary>
     public long UsableSpace { get; init; }
 
     /// <summary>Reads that found all in memory.</summary>
@@ -169,7 +169,7 @@ public sealed record ReplicaSample(ShardId Shard, Role Role, bool IsRemoved)
     /// <summary>See <see cref="Replica.Databases"/>.</summary>
     public IReadOnlyList<DatabaseSize> Databases { get; init; } = [];
 
-    /// <summary>The number of the replica's records outside Redis databases that have an expiry; 0 from releases before 1.8.0.</summary>
+    /// <summary>The number of the replica's records outside Redis databases that have an expiry.</summary>
     public long ExpiringKeys { get; init; }
 
     /// <summary>The size of its records, in bytes.</summary>

@@ -244,7 +244,7 @@ internal sealed class EpochWorld
                 node.Registers.Keep(node.Replica!.Registers.TakeRegisterCheckpoint());
                 break;
             default:
-                node.Replica!.Saves.RequestSnapshot();
+                node.Replica!.Saves.RequestCheckpoint();
                 _fleet.Step(node);
                 break;
         }

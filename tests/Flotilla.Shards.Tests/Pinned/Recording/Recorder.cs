@@ -30,7 +30,7 @@ internal sealed class Recorder(int level)
 
     public int Level => level;
 
-    public bool HasScripts => level >= FormatLevel.Collections;
+    public bool HasScripts => level >= ReplayRule.Collections;
 
     public StateMachine Machine => _player.Machine;
 
@@ -43,7 +43,7 @@ internal sealed class Recorder(int level)
     public BatchHead Head { get; set; } = new(BatchForm.SubBatch, "{redis:1}"u8.ToArray());
 
     /// <summary>The limits that its entries carry; null for none.</summary>
-    public EntryLimits? Limits { get; set; } = level >= FormatLevel.EntryLimits ? EntryLimits.Default : null;
+    public EntryLimits? Limits { get; set; } = level >= ReplayRule.EntryLimits ? EntryLimits.Default : null;
 
     /// <summary>Whether a log of this level may contain the command.</summary>
     public bool Knows(string line)
@@ -112,7 +112,7 @@ internal sealed class Recorder(int level)
     // A read is in a real log only beside a write. Here it may be alone, so that a difference names one command.
     private Command Batch(BatchForm form, IEnumerable<ReadOnlyMemory<byte>[]> commands)
     {
-        var head = level >= FormatLevel.RedisDatabases ? Head with { Form = form } : default;
+        var head = level >= ReplayRule.RedisDatabases ? Head with { Form = form } : default;
         return RedisBatch.Of([.. commands], [], head) with { Kind = CommandKind.RedisBatch };
     }
 

@@ -20,7 +20,7 @@ internal sealed record Rebuild(string Zones, int FirstNodes, bool IsPartitioned)
     public bool IsUpgraded { get; init; }
 
     /// <summary>The format level with which the cluster begins.</summary>
-    public int FirstLevel => IsUpgraded ? FormatLevel.BootstrapIds - 1 : FormatLevel.Newest;
+    public int FirstLevel => IsUpgraded ? FormatLevel.Oldest - 1 : FormatLevel.Newest;
 
     /// <summary>The settings of a seed of this range.</summary>
     public static RunSettings SettingsOf(ulong seed, RunSettings drawn)

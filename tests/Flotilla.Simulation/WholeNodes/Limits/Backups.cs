@@ -71,7 +71,7 @@ internal sealed class Backups(WholeRun run)
         {
             var shard = new BackupShard(cluster, (int)kept!["shard"]!);
             var nodes = new Queue<string>(kept["nodes"]!.AsArray().GetValues<string>());
-            while (await source.TryFetchAsync(nodes.Dequeue(), run.AnyHttp(), shard, view["view"], writer, default) is { } reason)
+            while (await source.TryFetchAsync(nodes.Dequeue(), run.AnyHttp(), shard, view["view"]!, writer, default) is { } reason)
             {
                 if (nodes.Count == 0)
                 {

@@ -363,7 +363,7 @@ public sealed class WholeRun
 
     private async Task ServeTransactionsAsync()
     {
-        await AwaitLevelAsync(FormatLevel.Transactions);
+        await AwaitLevelAsync(FormatLevel.Oldest);
         var (bank, appenders, groups) = (new Bank(this), new Appenders(this), await KeyGroups.LoadAsync(this));
         var scripts = new ScriptClients(this);
         Task[] clients =

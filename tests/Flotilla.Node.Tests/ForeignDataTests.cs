@@ -53,11 +53,12 @@ public sealed class ForeignDataTests
     }
 
     /// <summary>Begins two clusters that differ only in their token. Then the first runs again, but n2 has the second's disk.</summary>
+    /// <remarks>The nodes are killed before they have assigned a bootstrap id, so that their data is as old releases left it.</remarks>
     private static async Task<SimulatedCluster> MixAsync(string? token, int elections = 0)
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1, change: Steps.WithoutBootstrapId);
         await cluster[0].Gateway.WriteAsync("who", "one");
-        await cluster.InTurnAsync(static node => node.StopAsync());
+        await cluster.InTurnAsync(static node => node.KillAsync());
         var disks = (cluster[0].Host.Disk, cluster[2].Host.Disk);
         await cluster.InTurnAsync(node =>
         {
@@ -71,7 +72,7 @@ public sealed class ForeignDataTests
             await cluster[0].Changes.TransferAsync(new ShardId(1), SimulatedCluster.Id(i % 3), ChangeTimeout).IsDoneAsync();
         }
 
-        await cluster.InTurnAsync(static node => node.StopAsync());
+        await cluster.InTurnAsync(static node => node.KillAsync());
         (cluster[0].Host.Disk, cluster[2].Host.Disk) = disks;
         await cluster.InTurnAsync(static node => node.StartAsync());
         Assert.Equal("one", await cluster[0].Gateway.ReadAsync("who"));

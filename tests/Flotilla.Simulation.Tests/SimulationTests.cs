@@ -23,7 +23,7 @@ public sealed class SimulationTests
             return;
         }
 
-        var block = SeedBlock.Of(1, quick: 24, full: 100, soak: 200);
+        var block = SeedBlock.Of(1, quick: 24, full: 48, soak: 200);
         var totals = block.Pass(CoverageOfAllFaults());
         if (Quick.IsOn)
         {

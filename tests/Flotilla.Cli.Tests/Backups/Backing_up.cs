@@ -196,7 +196,8 @@ public sealed class Backing_up
         server.Status = new StatusDocument(
             "n1", false, "00000000000000aa",
             [new NodeDocument("n1", $"{server.Address}", null, null, true)],
-            [new ShardDocument(1, "active", "raft", "n1", 1, ["n1"], [], [], 16384, [[0, 16383]], "1") { FormatLevel = FormatLevel.Newest }], 0);
+            [new(1, "active", "raft", "n1", 1, ["n1"], [], [], 16384, [[0, 16383]], "1") { FormatLevel = FormatLevel.Newest }],
+            0);
         server.Script = static seen => seen.Target.StartsWith("/backup", StringComparison.Ordinal) ? new Twist.Hang(Apply: false) : null;
         var folder = Terminal.TempDir();
         var (file, clock) = (Path.Combine(folder, "b"), new ManualClock(Pauses.Skipped));

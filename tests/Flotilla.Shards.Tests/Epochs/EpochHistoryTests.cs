@@ -68,9 +68,14 @@ public sealed class EpochHistoryTests
         private readonly History _history = new(seed);
         private readonly LogOf _log = new(new BTree(), History.OwnedSlots);
         private readonly List<(List<CommandResult> Results, ulong Digest, long NextExpiryMs, EpochChange Change)> _outcomes = [];
-        private readonly StateMachine[] _others = [new(new SortedStore(), History.OwnedSlots), new(new BTree(), History.OwnedSlots)];
+        private readonly StateMachine[] _others =
+        [
+            new(new SortedStore(), History.OwnedSlots, level: FormatLevel.Newest),
+            new(new BTree(), History.OwnedSlots, level: FormatLevel.Newest),
+        ];
+
         private readonly SortedDictionary<string, (Stamp Stamp, string? Value, long ExpiresAtMs)> _merged = [with(StringComparer.Ordinal)];
-        private Configuration _configuration = Configuration.Genesis([new NodeId("n1"), new NodeId("n2"), new NodeId("n3")]);
+        private Configuration _configuration = Configuration.Genesis([new("n1"), new("n2"), new("n3")], FormatLevel.Newest);
         private SplitMix64 _random = new(seed * 977);
         private SplitMix64 _users = new(seed * 991);
         private ulong _counter = 1;
@@ -95,7 +100,7 @@ public sealed class EpochHistoryTests
         private void Apply(Entry entry)
         {
             var before = (
-                Epochs, Records: Epochs.IsRunning ? _log.Machine.StateDigest() : 0, _log.Machine.LogTimeMs, _log.Machine.Ownership.Mode);
+                Epochs, Records: Epochs.IsRunning ? _log.Digest() : 0, _log.Machine.LogTimeMs, _log.Machine.Ownership.Mode);
             var mayOpen = _log.Machine.MayOpen(RegisterKind.Quorum) || _log.Machine.MayOpen(RegisterKind.Async);
             var results = new List<CommandResult>();
             _log.Apply(in entry, results);
@@ -124,7 +129,7 @@ public sealed class EpochHistoryTests
                 var isAccess = ShardLogCodec.IsStep(entry.Payload.Span)
                     && ShardLogCodec.Decode(entry.Payload).Step is ShardLogEntry.SetAccess;
                 Assert.True(
-                    entry.Kind == EntryKind.Configuration || (isAccess && machine.LastStepTook) || before.Records == machine.StateDigest(),
+                    entry.Kind == EntryKind.Configuration || (isAccess && machine.LastStepTook) || before.Records == _log.Digest(),
                     $"{entry} changed something.");
                 if (isAccess && machine.LastStepTook)
                 {

@@ -22,7 +22,6 @@ public sealed class ReplacedDirectoryTests
     private static readonly ShardGenesis Genesis = new(new ShardId(1), new GroupId(7), [N1, new NodeId("n2"), N3], AllSlots)
     {
         Mode = ShardMode.Quorum,
-        Level = FormatLevel.Newest,
     };
 
     [Theory]

@@ -205,6 +205,9 @@ public sealed record ClusterStatus(
     /// <summary>How far an upgrade of the cluster is; null while no shard is known.</summary>
     public UpgradeStatus? Upgrade { get; init; }
 
+    /// <summary>This node has converted old data, and the operator has not finished the upgrade yet.</summary>
+    public bool IsBetweenConversionAndFinish { get; init; }
+
     /// <summary>The last backup; null while this process does not know.</summary>
     public LastBackupDocument? LastBackup { get; init; }
 

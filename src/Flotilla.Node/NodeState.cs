@@ -75,6 +75,9 @@ public sealed record NodeState(
     /// <summary>The highest format level that any of its data has reached.</summary>
     public int Level { get; init; } = FormatLevel.First;
 
+    /// <inheritdoc cref="NodeIdentity.WasConverted"/>
+    public bool WasConverted { get; init; }
+
     /// <summary>Stores a format level durably, with the same rules as <see cref="KeepShard"/>.</summary>
     public Action<int> KeepLevel { get; init; } = static _ => { };
 }

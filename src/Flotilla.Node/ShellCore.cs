@@ -98,6 +98,7 @@ internal sealed class ShellCore
             Problems = () => problems.Collect(new(cluster.Self, IsRouter: node is null)),
             StalledBecause = () => node?.Replicas.StalledBecause,
             Memory = node is null ? null : () => node.Replicas.Memory.Status,
+            WasConverted = node?.State.WasConverted == true,
             BeganAlone = node?.State.Genesis.Members.Count == 1,
         };
         var loops = node?.Replicas.Host.Loops.Count ?? 1; // A router's requests arrive on the thread pool.

@@ -87,7 +87,7 @@ internal sealed class NodeStorage(NodeOptions options) : IDisposable
             // From here on the files get formats that old releases can't read.
             if (directory.Identity.Level < FormatLevel.Oldest)
             {
-                directory.ReachLevel(FormatLevel.Oldest);
+                directory.BeginConversion();
             }
 
             var records = directory.OpenRecords();
@@ -106,6 +106,7 @@ internal sealed class NodeStorage(NodeOptions options) : IDisposable
             Deleted = identity.Deleted,
             KeepDeleted = directory.Delete,
             Level = identity.Level,
+            WasConverted = identity.WasConverted,
             KeepLevel = directory.ReachLevel,
             AssignedBootstrapId = identity.AssignedBootstrapId,
             KeepBootstrapId = directory.AssignBootstrapId,

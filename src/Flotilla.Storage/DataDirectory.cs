@@ -365,6 +365,10 @@ public sealed class DataDirectory : IDisposable
     /// <exception cref="IOException">It is unknown whether the disk has the change.</exception>
     public void ReachLevel(int level) => SaveIdentity(Identity with { Level = Math.Max(Identity.Level, level) });
 
+    /// <summary>Durably stores that old data is being converted. From then on, the releases that wrote it refuse the directory.</summary>
+    /// <exception cref="IOException">It is unknown whether the disk has the change.</exception>
+    public void BeginConversion() => SaveIdentity(Identity with { Level = FormatLevel.Oldest, WasConverted = true });
+
     /// <summary>Closes the records, and unlocks the directory.</summary>
     public void Dispose()
     {

@@ -53,10 +53,11 @@ public sealed class ConversionTests
         return result.Output;
     }
 
-    // Each file with the hash of its content.
+    // Each file with the hash of its content. Even a refused start writes its process id, and counts in the identity.
     private static string[] FilesOf(string directory) =>
     [
         .. Directory.EnumerateFiles(directory, "*", SearchOption.AllDirectories).Order(StringComparer.Ordinal)
+            .Where(static path => Path.GetFileName(path) is not ("identity.json" or "pid"))
             .Select(static path => $"{path} {Convert.ToHexString(SHA256.HashData(File.ReadAllBytes(path)))}"),
     ];
 }

@@ -257,6 +257,7 @@ upgrade_from_1_9() {
     kubectl create clusterrolebinding flotilla-read-zone-shop --clusterrole flotilla-read-zone --serviceaccount shop:flotilla
     enforce_restricted shop
     create_cluster_of_1_9
+    export NEW_IMAGE # For the commands of the manual.
     NEW_IMAGE=$(image_in deploy)
     follow_section docs/operate/upgrade.md "Convert a cluster on Kubernetes"
     follow_section docs/operate/upgrade.md "Rolling upgrade on Kubernetes"

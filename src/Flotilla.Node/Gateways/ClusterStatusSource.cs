@@ -1,6 +1,7 @@
 using Flotilla.Contracts.Http;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Network;
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.State.Quotas;
 using Flotilla.Wire.Peers;
@@ -46,6 +47,9 @@ internal sealed class ClusterStatusSource(ClusterState cluster, PeerTransport ne
     /// <summary>Whether the cluster began with one node. As long as it has no other node, missing replicas are not a problem.</summary>
     public bool BeganAlone { get; init; }
 
+    /// <inheritdoc cref="NodeState.WasConverted"/>
+    public bool WasConverted { get; init; }
+
     /// <summary>The current status of the cluster.</summary>
     public ClusterStatus Now
     {
@@ -73,6 +77,7 @@ internal sealed class ClusterStatusSource(ClusterState cluster, PeerTransport ne
                 IsDrained = !IsRouter && survey.IsDrainedHere,
                 Placement = Placement,
                 Quotas = Quotas(),
+                IsBetweenConversionAndFinish = WasConverted && cluster.Level < FormatLevel.Newest,
                 Upgrade = shards.Length == 0
                     ? null
                     : UpgradeStatus.Of(

@@ -152,6 +152,11 @@ public static class IdentityFile
                 json.WriteString("assignedBootstrapId", Hex(identity.AssignedBootstrapId));
             }
 
+            if (identity.WasConverted)
+            {
+                json.WriteBoolean("wasConverted", true);
+            }
+
             if (identity.Known.Count > 0)
             {
                 WriteNodes(json, "knownNodes", identity.Known);
@@ -329,6 +334,7 @@ public static class IdentityFile
             ReadGenesis(genesis, members, format))
         {
             AssignedBootstrapId = root.TryGetProperty("assignedBootstrapId", out _) ? ReadHex(root, "assignedBootstrapId") : 0,
+            WasConverted = root.TryGetProperty("wasConverted", out var wasConverted) && wasConverted.GetBoolean(),
             Known = known,
             Level = format < FormatWithLevel ? FormatLevel.First : root.GetProperty("formatLevel").GetInt32(),
 

@@ -162,6 +162,9 @@ public sealed record NodeIdentity(
     /// <summary>The bootstrap id that a cluster of an earlier release got when its upgrade was finished; else 0.</summary>
     public ulong AssignedBootstrapId { get; init; }
 
+    /// <summary>Whether a start has found the directory below <see cref="FormatLevel.Oldest"/>, and has begun to convert it.</summary>
+    public bool WasConverted { get; init; }
+
     /// <summary>The highest format level of any data in the directory (docs/operate/upgrade.md).</summary>
     public int Level { get; init; } = FormatLevel.First;
 }

@@ -35,10 +35,18 @@ public sealed class ConversionTests
 
         // The next level still needs every node, and an operator.
         await cluster[0].Changes.FinishUpgradeAsync(TimeSpan.FromMilliseconds(1)).EndsAsync(ChangeCode.Refused, "node n2 is down");
-        await cluster[1].StartAsync();
+        await cluster[2].StopAsync();
+        await cluster.InTurnAsync(static node => node.StartAsync(), 1, 2);
+        Assert.All(cluster.Nodes(), static node => Assert.True(node.Gateway.Status.IsBetweenConversionAndFinish));
+        await cluster.AreConnectedAsync();
         await cluster[0].Changes.FinishUpgradeAsync(ChangeTimeout).IsDoneAsync();
+        await cluster.AllSeeAsync(1, static status => !status.IsBetweenConversionAndFinish, "the upgrade is finished");
         await cluster[0].KillAsync(losesPower: true);
         await cluster[1].HasOldDataAsync(name);
+
+        // The loss of power may have undone the deletion of a snapshot file. The next start deletes it again.
+        await cluster[0].StartAsync();
+        await cluster[0].HasOldDataAsync(name);
         Assert.All(Enumerable.Range(0, 3), node => Assert.Empty(cluster[node].SnapshotFiles()));
     }
 

@@ -42,7 +42,9 @@ internal sealed class MasterChoice(Slot? database)
         var master = candidates.Count > 0 ? candidates[0] : GuessMaster(order);
         _master = master?.Node ?? default;
 
-        var sentinels = status.Nodes.Where(node => node.RespSentinel is not null && node.Node != status.Node);
+        // Old releases promise an empty list. Clients connect to what is listed, so the list begins at the operator's word, not at a start.
+        var listsSentinels = !status.IsBetweenConversionAndFinish;
+        var sentinels = status.Nodes.Where(node => listsSentinels && node.RespSentinel is not null && node.Node != status.Node);
         var replicas = status.Nodes.Where(node => node.RespReplica is not null && node.Node != _master);
         return new SentinelState(
             MasterMap.IdOf(status, status.Node),
